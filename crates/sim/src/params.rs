@@ -120,7 +120,7 @@ impl Params {
                 _ if night => between(10, 25),
                 (true, _) => between(3, 8),
                 (false, true) => between(2, 5),
-                (false, false) => between(1, 2),
+                (false, false) => between(1, 5),
             },
             profile: if far { Profile::Global } else { Profile::Lan },
             delay_us: if far { (20_000, 110_000) } else { (200, 2_000) },
