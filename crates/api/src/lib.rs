@@ -13,7 +13,6 @@ pub mod metrics;
 pub mod owner;
 pub mod plan_changes;
 pub mod server;
-mod words;
 
 pub use edge::{Edge, EdgeParts, Floor, FloorDetail, Homes, LocalFloor, OneCell, Streams};
 pub use owner::{CellOwner, Place, Quotes, WAIT_QUOTES, archive_query, closed_now};

@@ -35,7 +35,7 @@ pub fn parse_placed(
 ) -> Result<FloorPlan, Vec<PlanFault>> {
     let further = |plan: &FloorPlan| {
         let mut found = router::check_hours(plan);
-        found.extend(crate::words::check(plan));
+        found.extend(router::words::check(plan));
         found.extend(misplaced(plan));
         found
     };

@@ -122,11 +122,9 @@ fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<Strin
             "new in the plan and without a shift, so that they are never there: {first}{more}"
         ));
     }
-    if answer.without_words {
-        let rows = "the intake table is another one";
-        remarks.push(format!(
-            "{rows}: its rows that go by what customers wrote or came for before were passed over"
-        ));
+    if answer.without_older {
+        let rows = "rows of the intake table ask what customers came for more than a week before";
+        remarks.push(format!("{rows}: that is not known here"));
     }
     remarks
 }
@@ -379,7 +377,7 @@ mod tests {
             was: floor(12, 8_260),
             again: floor(12, 8_260),
             changed: floor(3, 9_500),
-            without_words: false,
+            without_older: false,
             by_bots: 0,
             plan_changes: 0,
             never_there: Vec::new(),

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use domain::cell::across::ClaimAnswer;
-use domain::cell::command::{Command, Entry, Open, OutOfHours};
+use domain::cell::command::{Command, Entry, Open, OutOfHours, Says};
 use domain::cell::event::Event as Said;
 use domain::cell::reply::{Done, Reply};
 use domain::cell::{Applied, Cell};
@@ -240,6 +240,10 @@ impl Floor<'_> {
             topics: contact.topics.clone(),
             attributes: said.cloned().collect(),
             decided: contact.decided.clone().map(Box::new),
+            says: Some(Box::new(Says {
+                plan: cells::PLAN,
+                rows: contact.fitting.clone(),
+            })),
             ..Open::new(
                 self.request(),
                 contact.account.clone(),

@@ -44,6 +44,8 @@ pub struct Contact {
     pub attributes: Vec<CustomerAttribute>,
     /// What the company's own service says of them, or for them what has decided before.
     pub decided: Option<Decided>,
+    /// Rows of the plan's intake table that their first words and their past fit, by their places from 0.
+    pub fitting: Vec<u32>,
 }
 
 /// One customer. Times are those that nothing on the floor changes.

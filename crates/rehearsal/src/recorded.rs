@@ -1,10 +1,11 @@
 //! A floor as its journal tells of it: who came when and with what, who took work, and what became of everybody.
-//! Promise: read from what entries did, never from texts; bounded by the customers of the time that is asked for; in
+//! Promise: read from what entries did, and of texts the first message alone; bounded by the customers of the time that is asked for; in
 //! whatever order the cells are heard, and whichever node tells of them.
 //! Not here: reading the journal (`node`), playing it again (`floor`), comparing (`whatif`).
 
 mod drawn;
 mod heard;
+mod past;
 mod way;
 mod whole;
 
@@ -17,11 +18,13 @@ use domain::cell::{Applied, Cell};
 use domain::control::Control;
 use domain::ids::{AgentId, CellId};
 use domain::plan::FloorPlan;
+use router::words;
 use serde::Serialize;
 
 use crate::figures::{Outcome, Played};
 use crate::people::{Agent, Contact, Duty, Grouped, Pause, People};
 use drawn::Drawn;
+pub(crate) use heard::KNOWN_MS;
 use heard::{Brings, Heard, Seat, Visit};
 pub use whole::{NotWhole, each_once};
 
@@ -123,9 +126,9 @@ impl Recorder {
         heard.hear(state, entry, applied);
     }
 
-    /// Everybody, to be played from the warm-up on, with what became of them. `anew` leaves it to the intake table to find
-    /// the queue of whom none was named for. One seed gives the same patience to the same people.
-    pub fn recording(&self, anew: bool, seed: u64) -> Recording {
+    /// Everybody, to be played from the warm-up on, with what became of them. `anew` leaves it to the intake table of that
+    /// plan to find the queue of whom none was named for. One seed gives the same patience to the same people.
+    pub fn recording(&self, anew: Option<&FloorPlan>, seed: u64) -> Recording {
         let cells: BTreeMap<CellId, usize> = self.cells.keys().copied().zip(0..).collect();
         let mut people = People::default();
         let mut agents = BTreeMap::new();
@@ -153,9 +156,11 @@ impl Recorder {
         let heard = self.cells.values();
         visits.extend(heard.flat_map(|heard| heard.refused.values()));
         visits.sort_by_key(|visit| visit.came_ms);
+        let read = anew.map(reading);
         for visit in visits {
-            let contact = *contacts.entry(&visit.brings).or_insert_with(|| {
-                people.contacts.push(contact(&visit.brings, &cells, anew));
+            let alike = (&visit.brings, read.as_ref().map(|read| read(visit)));
+            let contact = *contacts.entry(alike).or_insert_with_key(|alike| {
+                people.contacts.push(contact(alike.clone(), &cells));
                 people.contacts.len() - 1
             });
             let came_ms = visit.came_ms.unwrap_or(0);
@@ -259,9 +264,24 @@ impl Recorder {
     }
 }
 
-fn contact(brings: &Brings, cells: &BTreeMap<CellId, usize>, anew: bool) -> Contact {
+/// Says which rows of a plan's intake table a customer's first words and past fit, as a leader would.
+fn reading(plan: &FloorPlan) -> impl Fn(&Visit) -> Vec<u32> {
+    let (reader, intents) = (words::compile(plan).ok().flatten(), words::learn(plan));
+    move |visit| {
+        let first = visit.first_words.as_ref();
+        let fitting =
+            |reader: &words::Reader| reader.fitting(first, &visit.earlier, intents.as_ref());
+        reader.as_ref().map(fitting).unwrap_or_default()
+    }
+}
+
+/// Customers who bring the same; with the rows that they fit where their queue is found anew.
+fn contact(
+    (brings, fitting): (&Brings, Option<Vec<u32>>),
+    cells: &BTreeMap<CellId, usize>,
+) -> Contact {
     let brings = brings.clone();
-    let (queue, decided) = match anew {
+    let (queue, decided) = match fitting.is_some() {
         true => (brings.asked, brings.decided),
         // What all rules together gave stands for them: with a queue that is named none is asked again.
         false => {
@@ -282,6 +302,7 @@ fn contact(brings: &Brings, cells: &BTreeMap<CellId, usize>, anew: bool) -> Cont
         topics: brings.topics,
         attributes: brings.attributes,
         decided,
+        fitting: fitting.unwrap_or_default(),
     }
 }
 

@@ -118,6 +118,7 @@ impl Scenario {
                     topics: Vec::new(),
                     attributes: Vec::new(),
                     decided: None,
+                    fitting: Vec::new(),
                 });
             }
             for nth in 0..of_site {

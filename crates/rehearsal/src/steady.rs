@@ -30,6 +30,7 @@ impl Line {
                 topics: Vec::new(),
                 attributes: Vec::new(),
                 decided: None,
+                fitting: Vec::new(),
             }],
             ..People::default()
         };

@@ -9,7 +9,7 @@ use std::thread;
 use domain::cell::floor::Totals;
 use domain::cell::service_level::share_bp;
 use domain::ids::{AccountId, AgentId, QueueId};
-use domain::plan::{FloorPlan, IntakeRule, ServiceLevel, WordRule};
+use domain::plan::{FloorPlan, ServiceLevel};
 use serde::Serialize;
 
 use crate::figures::{Outcome, Played, fairness, on_duty_ms};
@@ -17,7 +17,7 @@ use crate::floor::{Links, Rules, play_heard};
 use crate::hired::hire;
 use crate::profile::DAY_MS;
 use crate::progress::{Progress, Tell};
-use crate::recorded::{NotWhole, Recorder, Recording};
+use crate::recorded::{KNOWN_MS, NotWhole, Recorder, Recording};
 use crate::routing::end;
 
 /// Of what nobody can know.
@@ -84,9 +84,9 @@ pub struct Answer {
     pub again: Told,
     /// With the changed plan.
     pub changed: Told,
-    /// The intake tables differ, so that queues were found anew; rows that go by what customers wrote or came for before fit
-    /// nobody then.
-    pub without_words: bool,
+    /// Queues were found anew, by an intake table that asks for older conversations of a customer than are known here: those that
+    /// ended more than a week before.
+    pub without_older: bool,
     /// Conversations that a bot had alone. They came to no line, so that no plan changes them; they are in no other figure.
     pub by_bots: u64,
     /// How many other floor plans came into force in that time: all of it was played again with the last one.
@@ -117,7 +117,9 @@ pub enum NoAnswer {
 /// # Errors
 /// Every fault with its place.
 pub fn plan(text: &str) -> Result<FloorPlan, NoAnswer> {
-    wire::floor::parse_with(text, router::check_hours).map_err(|faults| {
+    let further =
+        |plan: &FloorPlan| [router::check_hours(plan), router::words::check(plan)].concat();
+    wire::floor::parse_with(text, further).map_err(|faults| {
         let told = faults.iter().map(|fault| {
             let meant = fault.suggestion.as_ref();
             let meant = meant.map_or(String::new(), |meant| {
@@ -177,7 +179,7 @@ pub fn ask_telling(
         was,
         again,
         changed,
-        without_words: players.without_words,
+        without_older: players.without_older,
         by_bots: recorder.by_bots(),
         plan_changes: recorder.plan_changes(),
         never_there: players.never_there,
@@ -189,7 +191,7 @@ struct Players {
     same: Recording,
     /// With the changed plan, where that finds queues anew or has agents whom nobody knew.
     other: Option<Recording>,
-    without_words: bool,
+    without_older: bool,
     never_there: Vec<String>,
 }
 
@@ -197,8 +199,9 @@ impl Players {
     fn of(recorder: &Recorder, before: &FloorPlan, changed: &FloorPlan) -> Self {
         let anew = before.intake != changed.intake
             || before.accounts != changed.accounts
-            || before.attributes != changed.attributes;
-        let same = recorder.recording(false, SEED);
+            || before.attributes != changed.attributes
+            || before.intents != changed.intents;
+        let same = recorder.recording(None, SEED);
         let there: BTreeSet<&AgentId> = same.people.agents.iter().map(|one| &one.name).collect();
         let others = changed.agents.iter().filter(|(name, _)| {
             let is_known = before.agents.contains_key(*name) || there.contains(name);
@@ -208,15 +211,16 @@ impl Players {
             others.partition(|(_, profile)| profile.shift.is_some());
         let hired: Vec<&AgentId> = hired.into_iter().map(|(name, _)| name).collect();
         let other = (anew || !hired.is_empty()).then(|| {
-            let mut other = recorder.recording(anew, SEED);
+            let mut other = recorder.recording(anew.then_some(changed), SEED);
             hire(&mut other, changed, &hired);
             other
         });
-        let by_words = |row: &IntakeRule| row.words.as_deref().is_some_and(WordRule::needs_reader);
+        let asking = changed.intake.iter().filter_map(|row| row.words.as_deref());
+        let mut recent = asking.filter_map(|words| words.recent.as_ref());
         let never_there = never_there.iter().map(|(name, _)| name.to_string());
         Self {
             other,
-            without_words: anew && changed.intake.iter().any(by_words),
+            without_older: anew && recent.any(|recent| recent.within_ms > KNOWN_MS),
             never_there: never_there.collect(),
             same,
         }

@@ -1,9 +1,9 @@
-//! Claims about customers who come back, and those who come by a bot.
+//! Claims about customers who come back, those whose first words find the queue, and those who come by a bot.
 
 use domain::cell::Cell;
 use domain::cell::command::{Command, Open};
-use domain::ids::CellId;
-use domain::plan::{Sticky, StickyIf};
+use domain::ids::{Body, CellId};
+use domain::plan::{Recent, Sticky, StickyIf};
 
 use super::*;
 use crate::people::ServedBefore;
@@ -54,8 +54,8 @@ fn heard_otherwise(cast: &Cast, change: impl Fn(&mut Open)) -> Recorder {
     recorder
 }
 
-#[test]
-fn a_queue_that_lets_returning_customers_wait_can_be_tried_where_none_did() {
+/// One customer, who asks for no queue.
+fn zoe_comes_each_half_hour() -> Recorder {
     let line = Line {
         per_hour: 2.0,
         handle_s: 180.0,
@@ -67,16 +67,84 @@ fn a_queue_that_lets_returning_customers_wait_can_be_tried_where_none_did() {
     for (one, at_ms) in cast.people.customers.iter_mut().zip(times) {
         one.at_ms = at_ms;
     }
-    let recorder = heard_otherwise(&cast, |open| open.customer = name("zoe"));
-    let courses = recorder.recording(false, SEED).people.courses;
+    cast.people.contacts[0].queue = None;
+    heard_otherwise(&cast, |open| open.customer = name("zoe"))
+}
+
+#[test]
+fn a_queue_that_lets_returning_customers_wait_can_be_tried_where_none_did() {
+    let recorder = zoe_comes_each_half_hour();
+    let courses = recorder.recording(None, SEED).people.courses;
     let known = courses.iter().filter(|one| one.served_before.is_some());
     assert!(courses.len() > 40, "{}", courses.len());
     assert!(known.count() * 2 > courses.len());
+}
+
+/// The same plan with a row that leads whoever fits it to the German queue.
+fn with_row(plan: &FloorPlan, words: WordRule) -> FloorPlan {
+    let mut plan = plan.clone();
+    plan.intake.push(IntakeRule {
+        words: Some(Box::new(words)),
+        ..IntakeRule::to(name("de"))
+    });
+    plan
+}
+
+/// How many came to the German queue with a plan, and how many to all.
+fn german(recorder: &Recorder, plan: FloorPlan) -> (u64, u64) {
+    let answer = ask(recorder, plan, LINKS).unwrap();
+    let came = answer.changed.queues.get("de").map(|queue| queue.came);
+    (came.unwrap_or(0), answer.customers)
+}
+
+#[test]
+fn first_words_are_read_by_the_rows_of_the_new_plan() {
+    let cast = busy_line(|cast, _| cast.people.contacts[0].queue = None);
+    let recorder = heard_otherwise(&cast, |open| {
+        let nth: usize = open.customer.as_str().parse().unwrap();
+        let said = ["I want a refund", "where is my parcel", "hello", "我要退款"];
+        open.body = Some(Body::clear(said[nth % 4]));
+    });
+    let share = |keywords: &[&str]| {
+        let words = WordRule {
+            keywords: keywords.iter().map(ToString::to_string).collect(),
+            ..WordRule::default()
+        };
+        let (came, all) = german(&recorder, with_row(&cast.plan, words));
+        (4 * came + all / 2) / all
+    };
+    assert_eq!(share(&["refund*"]), 1, "quarters of all");
+    assert_eq!(share(&["refund*", "退款"]), 2);
+    assert_eq!(share(&["invoice"]), 0);
+}
+
+#[test]
+fn what_customers_came_for_before_is_known_to_the_rows_of_the_new_plan() {
+    let recorder = zoe_comes_each_half_hour();
+    let plan = recorder.plan().unwrap();
+    let with = |count_min, within_ms| {
+        let recent = Recent {
+            count_min,
+            within_ms,
+            topic: None,
+        };
+        let words = WordRule {
+            recent: Some(recent),
+            ..WordRule::default()
+        };
+        with_row(plan, words)
+    };
+    let (came, all) = german(&recorder, with(3, 2 * HOUR_MS));
+    assert!(came + 3 >= all && came < all, "{came} of {all}");
+    assert_eq!(german(&recorder, with(3, HOUR_MS)).0, 0);
+    let is_told = |plan| ask(&recorder, plan, LINKS).unwrap().without_older;
+    assert!(is_told(with(3, 30 * 24 * HOUR_MS)));
+    assert!(!is_told(with(3, HOUR_MS)));
 }
 
 #[test]
 fn whom_a_bot_had_alone_is_counted_and_waits_in_no_line() {
     let recorder = heard_otherwise(&busy_line(|_, _| {}), |open| open.bot_first = true);
     assert!(recorder.by_bots() > 20, "{}", recorder.by_bots());
-    assert!(recorder.recording(false, SEED).people.customers.is_empty());
+    assert!(recorder.recording(None, SEED).people.customers.is_empty());
 }

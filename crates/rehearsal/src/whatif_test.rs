@@ -207,7 +207,6 @@ fn a_row_for_good_customers_is_tried_with_those_who_were_good_customers() {
         ..IntakeRule::to(line.people.contacts[0].queue.clone().unwrap())
     });
     let answer = ask(&heard(&line, 1), changed, LINKS).unwrap();
-    assert!(!answer.without_words, "nobody's words are asked for");
     assert!(
         answer.changed.overtaken > answer.was.overtaken + 20,
         "{answer:?}"

@@ -1,5 +1,5 @@
 //! Late binding: waiting conversations of a cell are served by agents of other cells. And how long they are likely to
-//! wait (`wait`).
+//! wait (`wait`), and to which rows of the intake table their first words lead (`words`).
 //! Promise: level-triggered and run by the cell's leader alone; whatever gets lost is said again.
 //! Not here: what a claim means (`domain::cell::across`), the way to another cell (`node`).
 
@@ -13,6 +13,7 @@ pub mod step;
 pub mod wait;
 mod waiting;
 mod widen;
+pub mod words;
 
 #[cfg(test)]
 mod bound_test;

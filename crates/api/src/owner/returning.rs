@@ -2,11 +2,9 @@
 //! Promise: asked only where the queue lets returning customers wait for that agent; a hint that holds up nobody for long.
 //! Not here: whether and how long the customer waits (`domain`).
 
-use std::sync::Arc;
-
 use domain::cell::command::Open;
-use domain::cell::conversation::Conversation;
 use domain::ids::{AgentId, CellId};
+use router::words::Earlier;
 
 use super::CellOwner;
 
@@ -30,11 +28,7 @@ impl CellOwner {
     }
 
     /// The customer's last conversations that ended within this time, with how long ago that is. Only a hint, as above.
-    pub(super) async fn earlier(
-        &self,
-        open: &Open,
-        within_ms: u64,
-    ) -> Vec<(Arc<Conversation>, u64)> {
+    pub(super) async fn earlier(&self, open: &Open, within_ms: u64) -> Vec<Earlier> {
         let now_ms = self.handle.env().clock.now_ms();
         let customer = (&open.account, &open.customer);
         let from_ms = now_ms.saturating_sub(within_ms);
@@ -42,9 +36,9 @@ impl CellOwner {
         // The one that the customer has open is no earlier one.
         let found = found.filter(|past| past.phase.is_over());
         found
-            .map(|past| {
-                let ended_ago_ms = now_ms.saturating_sub(past.last_wall_ms());
-                (past, ended_ago_ms)
+            .map(|past| Earlier {
+                topics: past.topics.iter().map(ToString::to_string).collect(),
+                ended_ago_ms: now_ms.saturating_sub(past.last_wall_ms()),
             })
             .collect()
     }

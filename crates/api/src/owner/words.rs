@@ -1,16 +1,15 @@
 //! What a customer writes first and what came before, read by the rows of the intake table that ask for it.
 //! Promise: rows are compiled once for each floor plan, and intents learned beside all else: until they are, rows that ask for
 //! an intent fit nobody. No customer waits for either.
-//! Not here: which row wins, and who the customer is (`domain`); rules and intents (`triage`).
+//! Not here: which row wins, and who the customer is (`domain`); reading a message (`router::words`).
 
 use std::sync::{Arc, OnceLock};
 
 use domain::cell::command::{Open, Says};
 use domain::plan::FloorPlan;
-use triage::{Contact, Intents, Past, Text};
+use router::words::{self, Intents, Reader};
 
 use super::CellOwner;
-use crate::words::{self, Reader};
 
 /// What messages are read by; `None` where no row asks for words.
 pub(super) type Words = Option<Arc<Learned>>;
@@ -34,27 +33,8 @@ impl CellOwner {
             Some(within_ms) => self.earlier(open, within_ms).await,
             None => Vec::new(),
         };
-        let topics: Vec<Vec<&str>> = (earlier.iter())
-            .map(|(past, _)| past.topics.iter().map(|topic| &**topic).collect())
-            .collect();
-        let history = topics.iter().zip(&earlier);
-        let history = history.map(|(topics, (_, ended_ago_ms))| Past {
-            topics,
-            ended_ago_ms: *ended_ago_ms,
-        });
-        let history: Vec<Past<'_>> = history.collect();
-        // What is sealed is for its readers alone.
-        let body = open.body.as_ref().filter(|body| body.key_id == 0);
-        let written = body.and_then(|body| std::str::from_utf8(&body.bytes).ok());
-        let text = Text::read(written.unwrap_or_default());
-        let intents = learned.intents.get().filter(|_| written.is_some());
-        let contact = Contact {
-            guess: intents.and_then(|known| known.guess(&text)),
-            history: &history,
-            ..Contact::new(&text)
-        };
-        let fitting = learned.reader.rules.fitting(&contact);
-        let rows = fitting.map(|index| learned.reader.rows[index]).collect();
+        let intents = learned.intents.get();
+        let rows = (learned.reader).fitting(open.body.as_ref(), &earlier, intents);
         Some(Box::new(Says { plan, rows }))
     }
 
@@ -64,20 +44,16 @@ impl CellOwner {
         if let Err(wrong) = &reader {
             tracing::warn!(%wrong, "rows of the intake table that ask for words fit nobody");
         }
-        let reader = reader.ok().filter(|reader| !reader.rows.is_empty())?;
-        let intents = OnceLock::new();
+        let (reader, intents) = (reader.ok()??, OnceLock::new());
         let learned = Arc::new(Learned { reader, intents });
-        if words::phrases(plan).next().is_some() {
-            let (plan, learned) = (plan.clone(), learned.clone());
-            let env = self.handle.env();
-            let learning = env.compute.run(move || {
-                // A plan that was applied can be learned from.
-                if let Ok(intents) = Intents::train(words::phrases(&plan)) {
-                    let _ = learned.intents.set(intents);
-                }
-            });
-            env.edge.spawn("intents", learning).detach();
-        }
+        let (plan, learning) = (plan.clone(), learned.clone());
+        let env = self.handle.env();
+        let learning = env.compute.run(move || {
+            if let Some(intents) = words::learn(&plan) {
+                let _ = learning.intents.set(intents);
+            }
+        });
+        env.edge.spawn("intents", learning).detach();
         Some(learned)
     }
 }

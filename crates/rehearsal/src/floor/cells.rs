@@ -16,6 +16,8 @@ use domain::plan::{FloorPlan, VersionedPlan};
 use router::Errands;
 use router::step::{Came, Router};
 
+/// The version of the only floor plan.
+pub(super) const PLAN: PlanVersion = PlanVersion(1);
 /// What has ended leaves after so many ticks.
 const ARCHIVED_EVERY: u32 = 256;
 
@@ -51,7 +53,7 @@ pub(super) fn place(id: CellId) -> usize {
 /// The first entry: the floor plan.
 pub(super) fn first(plan: Arc<FloorPlan>) -> Command {
     Command::AdoptPlan(VersionedPlan {
-        version: PlanVersion(1),
+        version: PLAN,
         plan,
     })
 }

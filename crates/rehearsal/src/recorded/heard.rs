@@ -1,5 +1,5 @@
 //! What the entries of one cell tell: who came when and with what, who took work, and what became of them.
-//! Promise: read from what entries did, never from texts; bounded by the customers of the time that is asked for.
+//! Promise: read from what entries did; of texts the first message alone is kept; bounded by the customers of the time that is asked for.
 //! Not here: the cells together (`recorded`).
 
 use std::collections::BTreeMap;
@@ -13,18 +13,21 @@ use domain::cell::event::{Event, Tally};
 use domain::cell::refusal::Refusal;
 use domain::cell::{Applied, State};
 use domain::ids::{
-    AccountId, AgentId, CellId, CellTime, ConversationId, CustomerKey, LanguageId, LogIndex,
+    AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, LanguageId, LogIndex,
     PlanVersion, QueueId, SiteId,
 };
 use domain::plan::{CustomerAttribute, FloorPlan, Urgency};
+use router::words::Earlier;
 
 use super::Decisions;
+use super::past::Pasts;
 use super::way::{Cause, Way};
 use super::whole::Marks;
 use crate::people::{ServedBefore, Turn};
 
-/// Who served a customer is known for so long before the time that is kept, in milliseconds: a week.
-const KNOWN_MS: u64 = 7 * 86_400_000;
+/// Who served a customer, and what the customer came for, is known for so long before the time that is kept, in milliseconds: a
+/// week.
+pub(crate) const KNOWN_MS: u64 = 7 * 86_400_000;
 
 /// What customers bring who are alike.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,6 +86,10 @@ pub(super) struct Visit {
     pub(super) handle_ms: u64,
     pub(super) wrap_up_ms: u64,
     pub(super) served_before: Option<ServedBefore>,
+    /// What the customer wrote first, where that could still find the queue.
+    pub(super) first_words: Option<Body>,
+    /// The customer's conversations before this one.
+    pub(super) earlier: Vec<Earlier>,
 }
 
 impl Visit {
@@ -98,6 +105,8 @@ impl Visit {
             handle_ms: 0,
             wrap_up_ms: 0,
             served_before: None,
+            first_words: None,
+            earlier: Vec::new(),
         }
     }
 }
@@ -136,6 +145,8 @@ pub(super) struct Heard {
     pub(super) refused: BTreeMap<(AccountId, CustomerKey), Visit>,
     /// Who served each customer the last time, and when that was over, Unix milliseconds.
     served: BTreeMap<(AccountId, CustomerKey), (AgentId, u64)>,
+    /// What customers came for.
+    pasts: Pasts,
     /// When conversations ended that a bot had alone, Unix milliseconds.
     pub(super) by_bot: Vec<u64>,
     /// Who came, paused or went, in their order.
@@ -167,6 +178,7 @@ impl Heard {
             visits: BTreeMap::new(),
             refused: BTreeMap::new(),
             served: BTreeMap::new(),
+            pasts: Pasts::default(),
             by_bot: Vec::new(),
             duties: Vec::new(),
             pauses: Vec::new(),
@@ -340,10 +352,7 @@ impl Heard {
         };
         if self.kept.contains(&wall_ms) {
             let brings = Brings::of(state, open, queue.clone());
-            let visit = Visit {
-                served_before: self.served_before(state, open, queue),
-                ..Visit::of(brings, Some(wall_ms), state.now())
-            };
+            let visit = self.visit(state, open, (brings, Some(wall_ms)));
             let who = (open.account.clone(), open.customer.clone());
             self.refused.insert(who, visit);
         }
@@ -384,6 +393,7 @@ impl Heard {
                     _ => drop(self.visits.remove(conversation)),
                 }
             }
+            Event::ItemAdded { conversation, .. } => self.written(state, *conversation),
             Event::Described { conversation } => {
                 self.described(state, conversation.id, &entry.command);
             }
@@ -399,7 +409,7 @@ impl Heard {
         }
     }
 
-    /// Who comes again may wait for the agent of a conversation that has ended.
+    /// Who comes again is known by a conversation that has ended, and may wait for its agent.
     fn ended(&mut self, state: &State, id: ConversationId, phase: &Phase) {
         let agent = match phase {
             Phase::WrapUp(wrap_up) => Some(&wrap_up.agent),
@@ -407,7 +417,13 @@ impl Heard {
             _ => None,
         };
         let is_known = self.wall_ms.saturating_add(KNOWN_MS) >= self.kept.start;
-        if let (Some(agent), Some(found)) = (agent.filter(|_| is_known), state.conversation(id)) {
+        let Some(found) = state.conversation(id).filter(|_| is_known) else {
+            return;
+        };
+        if phase.is_over() {
+            self.pasts.note(found);
+        }
+        if let Some(agent) = agent {
             let who = (found.account.clone(), found.customer.clone());
             self.served.insert(who, (agent.clone(), self.wall_ms));
         }
@@ -451,11 +467,28 @@ impl Heard {
             boost_ms: boost_ms(state, conversation),
             ..Brings::of(state, open, conversation.queue.clone())
         };
-        let visit = Visit {
-            served_before: self.served_before(state, open, &conversation.queue),
-            ..Visit::of(brings, came_ms, state.now())
-        };
+        let visit = self.visit(state, open, (brings, came_ms));
         self.visits.insert(conversation.id, visit);
+    }
+
+    /// A visit that begins, with what is known of its customer.
+    fn visit(&self, state: &State, open: &Open, (brings, came_ms): (Brings, Option<u64>)) -> Visit {
+        Visit {
+            served_before: self.served_before(state, open, &brings.queue),
+            first_words: open.body.clone(),
+            earlier: self.pasts.of(open, self.wall_ms),
+            ..Visit::of(brings, came_ms, state.now())
+        }
+    }
+
+    /// Who opened without a word may have written by now.
+    fn written(&mut self, state: &State, id: ConversationId) {
+        let silent = self.visits.get_mut(&id);
+        let Some(visit) = silent.filter(|visit| visit.first_words.is_none()) else {
+            return;
+        };
+        let first = state.conversation(id).and_then(|found| found.first_words());
+        visit.first_words = first.and_then(|item| Some(item.message()?.body.clone()));
     }
 
     /// More is known of a customer. One whose first words found the queue counts as one who came to it with them.

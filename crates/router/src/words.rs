@@ -1,18 +1,61 @@
 //! Rows of an intake table that go by what customers write and by what came before, and the phrases that teach intents.
 //! Promise: a plan without a fault here can be read by every node; nothing is learned where no row asks for it.
-//! Not here: reading a message (`owner::words`), the rules and intents themselves (`triage`).
+//! Not here: when a message is read and what came before it (`api`, `rehearsal`), the rules and intents themselves (`triage`).
 
 use domain::control::{PlanFault, PlanPath, PlanProblem};
+use domain::ids::Body;
 use domain::plan::{FloorPlan, WordRule};
-use triage::{Intents, Recent, Rule, RuleError, Rules};
+pub use triage::Intents;
+use triage::{Contact, Past, Recent, Rule, RuleError, Rules, Text};
 
 /// The rows of a table that ask for words or for earlier conversations, compiled.
-pub(crate) struct Reader {
+pub struct Reader {
     /// The place of each in the table.
-    pub(crate) rows: Vec<u32>,
-    pub(crate) rules: Rules,
+    rows: Vec<u32>,
+    rules: Rules,
     /// How far back they ask for earlier conversations, in milliseconds, if any does.
-    pub(crate) looks_back_ms: Option<u64>,
+    pub looks_back_ms: Option<u64>,
+}
+
+/// An earlier conversation of a customer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Earlier {
+    /// What it was about.
+    pub topics: Vec<String>,
+    /// How long ago it ended, in milliseconds.
+    pub ended_ago_ms: u64,
+}
+
+impl Reader {
+    /// The rows of the table, by their places from 0, whose words a first message says and whose past the customer has. Without
+    /// `intents`, rows that ask for one fit nobody.
+    pub fn fitting(
+        &self,
+        first: Option<&Body>,
+        earlier: &[Earlier],
+        intents: Option<&Intents>,
+    ) -> Vec<u32> {
+        let topics: Vec<Vec<&str>> = (earlier.iter())
+            .map(|past| past.topics.iter().map(String::as_str).collect())
+            .collect();
+        let history = topics.iter().zip(earlier).map(|(topics, past)| Past {
+            topics,
+            ended_ago_ms: past.ended_ago_ms,
+        });
+        let history: Vec<Past<'_>> = history.collect();
+        // What is sealed is for its readers alone.
+        let body = first.filter(|body| body.key_id == 0);
+        let written = body.and_then(|body| std::str::from_utf8(&body.bytes).ok());
+        let text = Text::read(written.unwrap_or_default());
+        let intents = intents.filter(|_| written.is_some());
+        let contact = Contact {
+            guess: intents.and_then(|known| known.guess(&text)),
+            history: &history,
+            ..Contact::new(&text)
+        };
+        let fitting = self.rules.fitting(&contact);
+        fitting.map(|index| self.rows[index]).collect()
+    }
 }
 
 fn asking(plan: &FloorPlan) -> impl Iterator<Item = (u32, &WordRule)> {
@@ -21,8 +64,11 @@ fn asking(plan: &FloorPlan) -> impl Iterator<Item = (u32, &WordRule)> {
     asking.filter(|(_, words)| words.needs_reader())
 }
 
-/// Compiles the rows that ask for words.
-pub(crate) fn compile(plan: &FloorPlan) -> Result<Reader, PlanFault> {
+/// Compiles the rows that ask for words; `None` where there is none.
+///
+/// # Errors
+/// The first keyword or pattern that cannot be read.
+pub fn compile(plan: &FloorPlan) -> Result<Option<Reader>, PlanFault> {
     let rules = asking(plan).map(|(_, words)| Rule {
         keywords: words.keywords.clone(),
         pattern: words.pattern.clone(),
@@ -39,11 +85,12 @@ pub(crate) fn compile(plan: &FloorPlan) -> Result<Reader, PlanFault> {
     let recent = asking(plan).filter_map(|(_, words)| words.recent.as_ref());
     let looks_back_ms = recent.map(|recent| recent.within_ms).max();
     match Rules::compile(rules) {
-        Ok(rules) => Ok(Reader {
+        Ok(_) if rows.is_empty() => Ok(None),
+        Ok(rules) => Ok(Some(Reader {
             rows,
             rules,
             looks_back_ms,
-        }),
+        })),
         Err(wrong) => {
             let (rule, key, said) = match &wrong {
                 RuleError::Pattern {
@@ -62,7 +109,7 @@ pub(crate) fn compile(plan: &FloorPlan) -> Result<Reader, PlanFault> {
 }
 
 /// Phrases with their intents; none where no row asks for an intent.
-pub(crate) fn phrases(plan: &FloorPlan) -> impl Iterator<Item = (&str, &str)> {
+fn phrases(plan: &FloorPlan) -> impl Iterator<Item = (&str, &str)> {
     let asked = asking(plan).any(|(_, words)| !words.intents.is_empty());
     let intents = plan.intents.iter().filter(move |_| asked);
     intents.flat_map(|(intent, phrases)| {
@@ -72,8 +119,14 @@ pub(crate) fn phrases(plan: &FloorPlan) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
+/// Learns the intents that rows ask for, which takes seconds for thousands of phrases; `None` where none does, and for a plan with
+/// a fault.
+pub fn learn(plan: &FloorPlan) -> Option<Intents> {
+    Intents::train(phrases(plan)).ok()
+}
+
 /// Every fault of rows that ask for words, and of phrases.
-pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
+pub fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let rows = compile(plan).err();
     let taught = phrases(plan).next().is_some();
     let unteachable = if taught {
@@ -95,14 +148,16 @@ fn fault(path: PlanPath, said: String) -> PlanFault {
 
 #[cfg(test)]
 mod tests {
-    use crate::plan_changes::parse;
+    use super::*;
 
     #[test]
     fn words_and_phrases_that_cannot_be_read_are_told_where_they_stand() {
         let with = |more: &str| {
             let text =
                 wire::floor::SAMPLE.replacen("[[intake]]", &format!("{more}\n\n[[intake]]"), 1);
-            let faults = parse(&text).err().unwrap_or_default();
+            let faults = wire::floor::parse_with(&text, check)
+                .err()
+                .unwrap_or_default();
             faults
                 .into_iter()
                 .map(|fault| fault.message)

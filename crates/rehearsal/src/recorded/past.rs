@@ -1,0 +1,51 @@
+//! What customers came for before, for rows of an intake table that go by it.
+//! Promise: as many conversations of each as a leader looks at, newest first.
+//! Not here: for how long they are noted (`heard`), the rows (`router::words`).
+
+use std::collections::BTreeMap;
+
+use domain::cell::command::Open;
+use domain::cell::conversation::Conversation;
+use domain::ids::{AccountId, ConversationId, CustomerKey};
+use router::words::Earlier;
+
+/// No row can ask for more earlier conversations than these.
+const EARLIER_MAX: usize = 8;
+
+/// Ended conversations by customer.
+#[derive(Debug, Default)]
+pub(super) struct Pasts(BTreeMap<(AccountId, CustomerKey), Vec<Ended>>);
+
+#[derive(Debug)]
+struct Ended {
+    id: ConversationId,
+    topics: Vec<String>,
+    /// When, Unix milliseconds.
+    wall_ms: u64,
+}
+
+impl Pasts {
+    /// A conversation is over for its customer. It counts once, though after-contact work ends later.
+    pub(super) fn note(&mut self, over: &Conversation) {
+        let who = (over.account.clone(), over.customer.clone());
+        let known = self.0.entry(who).or_default();
+        known.retain(|ended| ended.id != over.id);
+        let ended = Ended {
+            id: over.id,
+            topics: over.topics.iter().map(ToString::to_string).collect(),
+            wall_ms: over.last_wall_ms(),
+        };
+        known.insert(0, ended);
+        known.truncate(EARLIER_MAX);
+    }
+
+    /// Those of a customer who comes at this time, Unix milliseconds.
+    pub(super) fn of(&self, open: &Open, wall_ms: u64) -> Vec<Earlier> {
+        let known = self.0.get(&(open.account.clone(), open.customer.clone()));
+        let earlier = known.into_iter().flatten().map(|ended| Earlier {
+            topics: ended.topics.clone(),
+            ended_ago_ms: wall_ms.saturating_sub(ended.wall_ms),
+        });
+        earlier.collect()
+    }
+}
