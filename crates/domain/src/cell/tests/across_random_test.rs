@@ -140,6 +140,8 @@ impl Run {
             return;
         };
         match (east.phase(id).clone(), b % 8) {
+            // A supervisor takes it from whoever has it or is asked, at whichever step.
+            _ if b >= 232 => drop(east.requeue(id)),
             (Phase::Offered(_), 0) => drop(east.decline(id)),
             (Phase::Offered(_), 1..=5) => {
                 let accept = east.accept_command(id);
