@@ -87,17 +87,17 @@ groups:
           summary: "{{ $labels.other }} has not answered {{ $labels.cell }} for {{ $value | humanizeDuration }}: what its agents have there goes to others"
           runbook: "runbook.md#cell-silent"
 
-      # Only the cell that holds a place gives it back, so that no agent ever has more than fits.
+      # Only the cell that holds a place gives it back, so that no agent ever has more than fits. A leader that has no majority, or
+      # is cut off from the agents' cell, goes on leading: what counts is that it does not answer.
       - alert: SlotInDoubt
         expr: |
           sum by (cell, holder) (antiphon_slots_held) > 0
-          unless on (holder)
-          label_replace(max by (group) (antiphon_raft_is_leader) == 1, "holder", "$1", "group", "(.+)")
-        for: 2m
+          and on (cell, holder)
+          label_replace(antiphon_cell_silent_seconds >= 120, "holder", "$1", "other", "(.+)")
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} places of agents of {{ $labels.cell }} are held by {{ $labels.holder }}, which nobody leads"
+          summary: "{{ $value }} places of agents of {{ $labels.cell }} are held by {{ $labels.holder }}, which does not answer"
           runbook: "runbook.md#slot-in-doubt"
 
       # A cell that gives customers away and the one that takes them both need a leader for a moment.

@@ -227,13 +227,13 @@ tests:
           - { labels: '{site="fra"}', value: 1 }
           - { labels: '{site="sha"}', value: 1 }
 
-  - name: places that a cell without a leader holds are in doubt, those of a cell that works are not
+  - name: places that a silent cell holds are in doubt though somebody leads it, those of a cell that answers are not
     interval: 15s
     input_series:
       - series: 'antiphon_raft_is_leader{group="fra-c1", instance="fra"}'
-        values: "1 1 0x20"
-      - series: 'antiphon_raft_is_leader{group="iad-c1", instance="iad"}'
         values: "1x22"
+      - series: 'antiphon_cell_silent_seconds{cell="sha-c1", other="fra-c1", instance="sha"}'
+        values: "_ _ 15+15x20"
       - series: 'antiphon_slots_held{cell="sha-c1", holder="fra-c1", instance="sha"}'
         values: "3x22"
       - series: 'antiphon_slots_held{cell="sha-c1", holder="iad-c1", instance="sha"}'
@@ -245,7 +245,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, cell: sha-c1, holder: fra-c1 }
             exp_annotations:
-              summary: "3 places of agents of sha-c1 are held by fra-c1, which nobody leads"
+              summary: "3 places of agents of sha-c1 are held by fra-c1, which does not answer"
               runbook: "runbook.md#slot-in-doubt"
 
   - name: a cell that does not answer another one is told of, whether somebody leads it or not
