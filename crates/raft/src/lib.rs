@@ -17,6 +17,7 @@ mod refound;
 mod replica;
 mod serve;
 mod skip;
+mod stall;
 mod succession;
 #[cfg(test)]
 mod suite_test;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ports::{Group, ProposeError, ReadError};
+use store::{GroupId, Record};
 use tokio::time::Instant;
 
 use crate::testing::{Cluster, PATIENCE};
@@ -232,6 +233,40 @@ async fn a_leader_with_a_full_disk_leads_on_where_one_disk_alone_has_room() {
 
     leave(&cluster, &full, None);
     cluster.commit(b"two").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_group_refuses_its_first_entry_where_another_one_has_filled_most_logs() {
+    let cluster = Cluster::of_three().await;
+    cluster.commit(b"one").await;
+    let (leader, term) = cluster.leader().await;
+    for id in [leader, leader % 3 + 1] {
+        fill_by_another_group(&cluster, id).await;
+    }
+    let proposing = cluster.nodes[&leader]
+        .group
+        .propose(term, Bytes::from_static(b"two"));
+    let refused = tokio::time::timeout(PATIENCE, proposing).await;
+    assert_eq!(refused.expect("in time").err(), Some(ProposeError::NoRoom));
+    leave(&cluster, &[1, 2, 3], None);
+    cluster.commit(b"three").await;
+}
+
+/// Uses up what the log of a node has prepared, on a disk that has no more room, and waits until its leader can know.
+async fn fill_by_another_group(cluster: &Cluster, node: u64) {
+    leave(cluster, &[node], Some(0));
+    // More than the present segment and the next one.
+    let records = (0..4).map(|index| Record {
+        term: 1,
+        leader_node: 1,
+        index,
+        payload: Bytes::from_static(LARGE),
+    });
+    let log = cluster.nodes[&node].wal.group(GroupId(8));
+    let appended = log.append(records.collect(), drop).await;
+    appended.expect("they are taken");
+    tokio::time::sleep(Profile::Lan.election_max() * 3).await;
+    assert!(log.is_full());
 }
 
 /// The disks of these nodes have so much room.

@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     pub(crate) raft: OnceLock<MetricsOf>,
     /// How often an append was answered here for a voter that has it all: openraft takes that for a word of the voter.
     pub(crate) answered_here: Arc<AtomicU64>,
-    /// Commits stood still behind a full disk when that was looked at last.
+    /// Commits stood still behind a full disk, or would have, when that was looked at last.
     pub(crate) waits_for_room: AtomicBool,
     /// What the disk did not give last, by whom it was for.
     pub(crate) unread: Mutex<BTreeMap<For, Unread>>,

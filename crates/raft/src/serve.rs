@@ -183,7 +183,7 @@ impl Inbound for Served {
             self.shared.rest.begin(rests);
         }
         Answer::Append(pb::AppendAnswer {
-            held_up,
+            held_up: held_up || self.place.log.is_full(),
             ..append_answer(&self.place.log, &answer)
         })
     }

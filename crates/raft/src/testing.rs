@@ -180,7 +180,7 @@ pub(crate) struct Node {
     pub(crate) group: GroupHandle<Ledger>,
     pub(crate) kept: Arc<Mutex<Vec<Bytes>>>,
     host: Host,
-    wal: Wal,
+    pub(crate) wal: Wal,
     server: Task<()>,
 }
 

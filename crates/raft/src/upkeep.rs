@@ -20,6 +20,7 @@ use crate::group::GroupOptions;
 use crate::host::Host;
 use crate::replica::{Shared, SnapshotPlace};
 use crate::serve::RaftOf;
+use crate::stall::{Remedy, Seen, Stall};
 use crate::transport::Transport;
 use crate::types::{LeaderId, Types};
 
@@ -294,8 +295,11 @@ impl Upkeep {
         };
         let remedy = stall.step(Instant::now(), seen);
         let has_room = !self.has_no_room();
+        let others_could = || others_could_commit(metrics, &self.shared, (lease, has_room));
+        // The log is that of all groups: one that has nothing under way knows it before its first entry is stuck.
+        let is_stuck = seen.leads_with_quorum && self.place.log.is_full() && !others_could();
         let waits = &self.shared.waits_for_room;
-        waits.store(stall.rebuilt && !has_room, Ordering::Relaxed);
+        waits.store((stall.rebuilt || is_stuck) && !has_room, Ordering::Relaxed);
         match remedy {
             Remedy::None => {}
             Remedy::RebuildAppends => {
@@ -303,7 +307,7 @@ impl Upkeep {
                 tracing::warn!(group, "commits stand still: new append streams");
                 self.transport.rebuild_appends();
             }
-            Remedy::StepAside if others_could_commit(metrics, &self.shared, (lease, has_room)) => {
+            Remedy::StepAside if others_could() => {
                 self.step_aside(metrics, "commits stand still").await;
             }
             Remedy::StepAside => {}
@@ -459,63 +463,6 @@ impl Snapshots {
     }
 }
 
-/// What a look at the group shows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Seen {
-    leads_with_quorum: bool,
-    last_log: Option<u64>,
-    committed: Option<u64>,
-}
-
-/// What to do about commits that stand still.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Remedy {
-    None,
-    RebuildAppends,
-    StepAside,
-}
-
-/// Watches whether a leader that is heard still commits.
-#[derive(Debug)]
-struct Stall {
-    patience: Duration,
-    committed: Option<u64>,
-    since: Option<Instant>,
-    /// They still do, after all append streams were built anew.
-    rebuilt: bool,
-}
-
-impl Stall {
-    fn new(patience: Duration) -> Self {
-        Self {
-            patience,
-            committed: None,
-            since: None,
-            rebuilt: false,
-        }
-    }
-
-    fn step(&mut self, now: Instant, seen: Seen) -> Remedy {
-        let pending = seen.leads_with_quorum && seen.last_log > seen.committed;
-        if !pending || seen.committed != self.committed {
-            self.committed = seen.committed;
-            self.since = pending.then_some(now);
-            self.rebuilt = false;
-            return Remedy::None;
-        }
-        let since = *self.since.get_or_insert(now);
-        if now - since < self.patience {
-            return Remedy::None;
-        }
-        self.since = Some(now);
-        if std::mem::replace(&mut self.rebuilt, true) {
-            Remedy::StepAside
-        } else {
-            Remedy::RebuildAppends
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -555,45 +502,5 @@ mod tests {
         let second = first + Duration::from_millis(5);
         failovers.step(false, Some(second));
         assert_eq!(failovers.step(true, Some(second)), Some(second));
-    }
-
-    fn stuck() -> Seen {
-        Seen {
-            leads_with_quorum: true,
-            last_log: Some(9),
-            committed: Some(7),
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_heard_leader_that_commits_nothing_rebuilds_its_streams_and_then_steps_aside() {
-        let start = Instant::now();
-        let mut stall = Stall::new(Duration::from_millis(600));
-        let at = |ms| start + Duration::from_millis(ms);
-        assert_eq!(stall.step(at(0), stuck()), Remedy::None);
-        assert_eq!(stall.step(at(300), stuck()), Remedy::None);
-        assert_eq!(stall.step(at(600), stuck()), Remedy::RebuildAppends);
-        assert_eq!(stall.step(at(900), stuck()), Remedy::None);
-        assert_eq!(stall.step(at(1_200), stuck()), Remedy::StepAside);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_leader_that_commits_or_is_not_heard_is_left_alone() {
-        let start = Instant::now();
-        let mut stall = Stall::new(Duration::from_millis(600));
-        let at = |ms| start + Duration::from_millis(ms);
-        let unheard = Seen {
-            leads_with_quorum: false,
-            ..stuck()
-        };
-        let moved = Seen {
-            committed: Some(8),
-            ..stuck()
-        };
-        assert_eq!(stall.step(at(0), stuck()), Remedy::None);
-        assert_eq!(stall.step(at(700), unheard), Remedy::None);
-        assert_eq!(stall.step(at(800), stuck()), Remedy::None);
-        assert_eq!(stall.step(at(1_300), moved), Remedy::None);
-        assert_eq!(stall.step(at(1_600), moved), Remedy::None);
     }
 }

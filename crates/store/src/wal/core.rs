@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +25,8 @@ pub struct Group {
 pub struct Core {
     pub options: WalOptions,
     pub health: watch::Sender<Health>,
+    /// A batch waits for a segment in which it fits.
+    pub is_rolling: AtomicBool,
     pub metrics: Metrics,
     /// Where segments go that no group needs, if they are kept at all.
     pub journal: Option<Journal>,

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use runtime::mailbox::Sender;
@@ -14,7 +15,7 @@ use super::core::{Core, Group};
 use super::frame::{Body, parse};
 use super::segment::Segment;
 use super::state::{Place, State};
-use super::types::{Chain, EntryId, Kept, PAYLOAD_BYTES_MAX, Record, WalError};
+use super::types::{Chain, EntryId, Health, Kept, PAYLOAD_BYTES_MAX, Record, WalError};
 use super::writer::{Answer, Done, Mail, Operation, Work};
 use crate::GroupId;
 
@@ -49,6 +50,12 @@ impl GroupLog {
     /// The group.
     pub fn id(&self) -> GroupId {
         self.group.id
+    }
+
+    /// Whether what is appended now waits until somebody makes room on the disk: what was prepared is used up, by whichever group.
+    pub fn is_full(&self) -> bool {
+        self.core.is_rolling.load(Ordering::Relaxed)
+            && matches!(*self.core.health.borrow(), Health::NoSpace { .. })
     }
 
     /// The last entry, or the purged one when nothing follows it.

@@ -64,6 +64,7 @@ impl Wal {
         let core = Arc::new(Core {
             options,
             health: watch::Sender::new(Health::Good),
+            is_rolling: false.into(),
             metrics: Metrics::default(),
             journal: options.journal.map(|bounds| Journal::of(env, dir, bounds)),
             segments: Default::default(),

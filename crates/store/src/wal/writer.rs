@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -214,7 +215,10 @@ impl Writer {
     async fn write(&mut self, mut operations: Vec<Operation>) -> Result<(), Failure> {
         let removes = operations.iter().any(|operation| operation.work.removes());
         let bytes_max = self.bytes_max(&operations);
-        if let Err(error) = self.make_room(bytes_max).await {
+        self.core.is_rolling.store(true, Ordering::Relaxed);
+        let made = self.make_room(bytes_max).await;
+        self.core.is_rolling.store(false, Ordering::Relaxed);
+        if let Err(error) = made {
             return Err(Failure { error, operations });
         }
         let batch = self.encode(&operations, bytes_max);
