@@ -268,6 +268,7 @@ fn spool(
         control: control.state.clone(),
         touch: control.touch(cells),
         calendar: calendar.clone(),
+        told: runtime::Seldom::default(),
     };
     Spool::start(parts, env, stop.token())
 }

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use pb::hook::v1::{DecideRequest, DecideResponse};
 use ports::IntakeHook;
 use rpc::hook::v1::intake_service_client::IntakeServiceClient;
-use runtime::Env;
 use runtime::measure::{Counter, Kind, Series};
+use runtime::{Env, Seldom};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
@@ -48,7 +48,7 @@ pub(crate) struct CalledHook {
     within: Duration,
     room: Semaphore,
     counted: Counts,
-    told: Mutex<Option<Instant>>,
+    told: Seldom,
 }
 
 /// A connection and how it does.
@@ -103,7 +103,7 @@ impl CalledHook {
             within,
             room: Semaphore::new(ASKED_MAX),
             counted: Counts::default(),
-            told: Mutex::default(),
+            told: Seldom::default(),
         })))
     }
 
@@ -128,9 +128,7 @@ impl CalledHook {
     }
 
     fn tell(&self, reason: &str) {
-        let mut told = self.told.lock();
-        if told.is_none_or(|told| told.elapsed() >= TOLD_EVERY) {
-            *told = Some(Instant::now());
+        if self.told.is_due(TOLD_EVERY) {
             tracing::warn!(
                 reason,
                 next = "see that the service in intake.hook is there and quick; antiphon_intake_hook_total counts on",

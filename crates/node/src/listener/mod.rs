@@ -28,8 +28,7 @@ use hyper::rt::Executor;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
-use runtime::{BoxConn, Lane, Listener, Purpose, PurposeError, Random, Stop, StopSource};
+use runtime::{BoxConn, Lane, Listener, Purpose, PurposeError, Random, Seldom, Stop, StopSource};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
@@ -185,7 +184,7 @@ struct Shared {
     leaving: Stop,
     cutting: Stop,
     /// When a connection was last refused with a warning.
-    told: Mutex<Option<Instant>>,
+    told: Seldom,
 }
 
 impl Server {
@@ -210,7 +209,7 @@ impl Server {
             random: random.fork(),
             leaving: leaving.token(),
             cutting: cutting.token(),
-            told: Mutex::default(),
+            told: Seldom::default(),
         });
         let lane = shared.callers.accepting().clone();
         let accept = accept(listener, shared, connections.clone(), accepting.token());
@@ -400,10 +399,7 @@ impl Arrived {
 impl Shared {
     /// Says why a connection to the port for nodes is closed.
     fn refuse(&self, from: SocketAddr, reason: &PurposeError) {
-        let now = Instant::now();
-        let mut told = self.told.lock();
-        if told.is_none_or(|told| now >= told + REFUSED_TOLD_EVERY) {
-            *told = Some(now);
+        if self.told.is_due(REFUSED_TOLD_EVERY) {
             tracing::warn!(%from, %reason, "a connection to the port for nodes is refused");
         } else {
             tracing::debug!(%from, %reason, "a connection to the port for nodes is refused");

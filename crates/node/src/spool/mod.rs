@@ -24,7 +24,7 @@ use pb::raft::v1::{
     ForwardCall, ForwardUp, SpoolResponse, SpooledMessage, forward_answer, forward_call,
 };
 use ports::{CallAnswer, Door, Opened};
-use runtime::{Stop, WallClock as _};
+use runtime::{Seldom, Stop, WallClock as _};
 use tokio::time::{Instant, timeout};
 
 use crate::calendar::Calendar;
@@ -46,6 +46,8 @@ const COPY_WAIT: Duration = Duration::from_secs(1);
 const PASS_WAIT: Duration = COPY_WAIT.saturating_mul(2);
 /// Whoever was told that a message is kept asks again after this: then its site may be back.
 const RETRY_MS: u64 = 2_000;
+/// Between two warnings of messages that cannot be kept: on a full disk that is every one.
+const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 /// What a spool is made of.
 pub(crate) struct SpoolParts {
@@ -58,6 +60,8 @@ pub(crate) struct SpoolParts {
     /// Whether this node reaches the majority of a cell.
     pub(crate) touch: Touch,
     pub(crate) calendar: Calendar,
+    /// When the log last said that something could not be kept.
+    pub(crate) told: Seldom,
 }
 
 /// The way to the owners for this node's clients, on which a customer's message is kept where it cannot get through.
@@ -249,12 +253,18 @@ impl Spool {
         self.keep_here(kept).await
     }
 
+    fn tell_not_kept(&self, error: &NotKept) {
+        if self.0.told.is_due(TOLD_EVERY) {
+            tracing::warn!(%error, "customers' messages cannot be kept here");
+        }
+    }
+
     async fn keep_here(&self, kept: SpooledMessage) -> Option<Refusal> {
         match self.0.shelf.keep(kept.clone()).await {
             Ok(()) => {}
             Err(NotKept::IdReused) => return Some(id_reused(shelf::id_of(&kept))),
             Err(error) => {
-                tracing::warn!(%error, "a customer's message could not be kept");
+                self.tell_not_kept(&error);
                 return None;
             }
         }
@@ -327,7 +337,7 @@ impl Spool {
         match self.0.shelf.keep(kept).await {
             Ok(()) => Ok(forward_answer::Response::Spool(SpoolResponse {})),
             Err(error) => {
-                tracing::warn!(%error, "a copy of a customer's message could not be kept");
+                self.tell_not_kept(&error);
                 Err(refuse::exhausted("kept messages", shelf::MESSAGES_MAX))
             }
         }
