@@ -11,7 +11,7 @@ use raft::Profile;
 
 use crate::doors::millis;
 
-/// So many looks in a row must all have been slow: a minute of them.
+/// So many looks in a row must all have been slow: a minute of them, or some seconds where the first ones were.
 const LOOKS: usize = 6;
 
 /// A node by its site and its name.
@@ -59,6 +59,13 @@ impl Distances {
         })
     }
 
+    /// Whether a new peer has been too far for the profile at each look so far: the next ones are to come soon then, so that whoever
+    /// starts a node is still there to read of it.
+    pub(super) fn is_in_doubt(&self, profile: Profile) -> bool {
+        let mut new = self.by_peer.values().filter(|looks| looks.len() < LOOKS);
+        new.any(|looks| looks.iter().all(|took| *took > profile.round_trip_max()))
+    }
+
     /// Round trips to other sites: of each the quickest to any of its nodes.
     pub(super) fn away_ms(&self) -> Away {
         let mut away = Away::new();
@@ -70,7 +77,7 @@ impl Distances {
         away
     }
 
-    /// The quickest round trip to each peer that has answered for a minute.
+    /// The quickest round trip to each peer that has answered at enough looks.
     fn known(&self) -> impl Iterator<Item = (&Duration, &Peer)> {
         let known = self.by_peer.iter();
         let known = known.filter(|(_, looks)| looks.len() == LOOKS);
@@ -108,6 +115,16 @@ mod tests {
         let said = far.problem(Profile::Lan).unwrap();
         assert!(said.starts_with("iad-n2 is 94 ms away"), "{said}");
         assert_eq!(far.problem(Profile::Global), None);
+    }
+
+    #[test]
+    fn a_new_peer_that_seems_too_far_is_looked_at_again_soon_until_that_is_decided() {
+        let doubts = |looks: &[u64]| after(looks).is_in_doubt(Profile::Lan);
+        assert!(doubts(&[90]));
+        assert!(doubts(&[90; 5]));
+        assert!(!doubts(&[90; 6]), "it is told of");
+        assert!(!doubts(&[90, 2]), "that was a busy moment");
+        assert!(!after(&[90]).is_in_doubt(Profile::Global));
     }
 
     #[test]

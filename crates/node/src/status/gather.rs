@@ -35,7 +35,7 @@ use crate::refuse::field_invalid;
 const ASK_WAIT: Duration = Duration::from_secs(1);
 /// How often a node compares its clock with its peers'.
 const CLOCK_EVERY: Duration = Duration::from_secs(10);
-/// The first comparison comes soon after the start.
+/// The first comparison comes soon after the start, and so do the next ones while a new peer seems too far.
 const CLOCK_FIRST: Duration = Duration::from_secs(1);
 
 /// Asks every member.
@@ -224,7 +224,6 @@ impl Gatherer {
                 () = stop.stopped() => return,
                 () = tokio::time::sleep(pause) => {}
             }
-            pause = CLOCK_EVERY;
             let heard = self.ask_all().await;
             let mut offsets: Vec<i64> = heard.values().map(|heard| heard.clock_offset_ms).collect();
             offsets.sort_unstable();
@@ -238,6 +237,10 @@ impl Gatherer {
                 );
             }
             distances.hear(heard.values().filter_map(Heard::distance).collect());
+            pause = match distances.is_in_doubt(profile) {
+                true => CLOCK_FIRST,
+                false => CLOCK_EVERY,
+            };
             let far = distances.problem(profile);
             if let Some(problem) = far.as_ref().filter(|_| !was_far) {
                 tracing::warn!(
