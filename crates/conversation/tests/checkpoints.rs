@@ -21,7 +21,7 @@ use domain::cell::checkpoint::{Checkpoint, Digest, Mark};
 use domain::cell::command::{Command, Entry};
 use domain::cell::homes::HeldBuckets;
 use domain::cell::version::NEWEST_VERSION;
-use domain::ids::{CellId, CellTime, LogIndex, MachineVersion};
+use domain::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
 use group::{LocalGroup, chain_at};
 use parking_lot::Mutex;
 use ports::{Cure, LogChain, Machine, MustStop, Position};
@@ -34,6 +34,10 @@ struct NoFault;
 
 impl Faults for NoFault {
     fn our_fault(&self, _edge: &Edge) -> bool {
+        false
+    }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
         false
     }
 }

@@ -1,4 +1,4 @@
-//! What we caused never counts against anyone: an edge that the leader cannot reach.
+//! What we caused never counts against anyone: an edge that the leader cannot reach, a site that is not well.
 //! Promise: one rule, one claim, at the leader of a cell.
 //! Not here: when an edge counts as lost (`node`), what an entry does (`domain`).
 
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use domain::cell::command::{Accept, Command, Entry, LeaderStarted, LeaseState, OfferRef};
 use domain::cell::conversation::Phase;
-use domain::ids::{AgentId, CellTime, ConversationId, NodeId, OfferId, Sequence};
-use floor::{EDGE, Floor};
+use domain::ids::{AgentId, CellTime, ConversationId, NodeId, OfferId, Sequence, SiteId};
+use floor::{EDGE, Floor, Lost};
 
 const OTHER: NodeId = NodeId(3);
 
@@ -55,23 +55,24 @@ async fn offered(floor: &Floor, edge: NodeId) -> (AgentId, ConversationId) {
     (agent, conversation)
 }
 
-/// Lets an offer of 20 s lapse while the agent's client speaks through `edge`, which `cut` loses.
-async fn misses_after(edge: NodeId, cut: NodeId) -> u32 {
+/// Lets an offer of 20 s lapse while the agent's client speaks through `EDGE`. Shortly before, `fault` is done, which knows the
+/// agent's site.
+async fn misses_after(fault: impl FnOnce(&Lost, SiteId)) -> u32 {
     let floor = Floor::new().await;
-    let (agent, conversation) = offered(&floor, edge).await;
-    let session = floor.cell.view().with(|cell, _| {
-        let found = cell.state().agent(&agent);
-        found.and_then(|found| found.session).expect("logged in")
+    let (agent, conversation) = offered(&floor, EDGE).await;
+    let (session, site) = floor.cell.view().with(|cell, _| {
+        let found = cell.state().agent(&agent).expect("it is known");
+        (found.session.expect("logged in"), found.site.clone())
     });
     // Heard so late that the lease does not take the offer back before it lapses.
     for wait_s in [14, 4] {
         tokio::time::sleep(Duration::from_secs(wait_s)).await;
         floor
             .cell
-            .heartbeat(&agent, session, edge)
+            .heartbeat(&agent, session, EDGE)
             .expect("in force");
     }
-    floor.faults.cut(cut);
+    fault(&floor.faults, site);
     let first = open_offer(&floor, conversation);
     assert!(first.is_some());
     floor
@@ -83,11 +84,22 @@ async fn misses_after(edge: NodeId, cut: NodeId) -> u32 {
 
 #[tokio::test(start_paused = true)]
 async fn an_offer_that_lapses_behind_a_lost_edge_was_not_missed() {
-    assert_eq!(misses_after(EDGE, EDGE).await, 0);
+    assert_eq!(misses_after(|lost, _| lost.cut(EDGE)).await, 0);
     assert_eq!(
-        misses_after(EDGE, OTHER).await,
+        misses_after(|lost, _| lost.cut(OTHER)).await,
         1,
         "another edge is no excuse"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offer_that_lapses_at_a_degraded_site_was_not_missed() {
+    assert_eq!(misses_after(Lost::degrade).await, 0);
+    let elsewhere = SiteId::new("syd").expect("well formed");
+    assert_eq!(
+        misses_after(|lost, _| lost.degrade(elsewhere)).await,
+        1,
+        "another site is no excuse"
     );
 }
 

@@ -22,7 +22,7 @@ use domain::cell::Cell;
 use domain::cell::command::{Command, Entry};
 use domain::cell::homes::HeldBuckets;
 use domain::cell::version::{FIRST_VERSION, NEWEST_VERSION, TooNew};
-use domain::ids::{CellId, CellTime, LogIndex, MachineVersion};
+use domain::ids::{CellId, CellTime, LogIndex, MachineVersion, SiteId};
 use group::LocalGroup;
 use parking_lot::Mutex;
 use ports::{Machine, MustStop, Position};
@@ -35,6 +35,10 @@ struct NoFault;
 
 impl Faults for NoFault {
     fn our_fault(&self, _edge: &conversation::Edge) -> bool {
+        false
+    }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
         false
     }
 }

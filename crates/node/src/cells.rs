@@ -29,7 +29,7 @@ use crate::control::{PlanWatch, StateWatch};
 use crate::doors::presence::Presence;
 use crate::doors::{Doors, millis};
 use crate::error::NodeError;
-use crate::homes::{ControlHomes, ControlNeighbours, ControlRegistry};
+use crate::homes::{ControlHomes, ControlNeighbours, ControlRegistry, Outages};
 use crate::intake_hook::CalledHook;
 use crate::marks::{self, Ground};
 use crate::members::{Members, member};
@@ -152,8 +152,8 @@ impl Cells {
 
     /// Whether this node reaches the majority of a cell. One that is no cell any more has the way there say so.
     pub(crate) fn reaches(&self, id: CellId, silent: Duration) -> bool {
-        let control = self.shared.parts.control.latest();
-        match (self.seat(id), control.cells.get(&id)) {
+        let CellsParts { control, .. } = &self.shared.parts;
+        match (self.seat(id), control.latest().cells.get(&id)) {
             (Some(local), _) => local.group.in_touch(silent),
             (None, cell) => cell.is_none_or(|cell| self.is_connected_to(id, cell)),
         }
@@ -350,7 +350,7 @@ impl Cells {
             group: Arc::new(group.clone()),
             view: view.clone(),
             plan: parts.plan.clone(),
-            faults: Arc::new(parts.presence.clone()),
+            faults: Arc::new(Outages::new(&parts.presence, &parts.control)),
             interrupted_after_ms: parts.interrupted_after_ms,
             archives: archive.for_cell(),
             stop,

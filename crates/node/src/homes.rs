@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use conversation::Registry;
+use conversation::{Edge, Faults, Registry};
 use domain::cell::homes::HeldBuckets;
 use domain::control::PlanFault;
 use domain::control::command::FIRST_CELL;
@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::control::{CONTROL_NAME, ControlMachine, StateWatch};
+use crate::doors::presence::Presence;
 use crate::refuse::{self, field_invalid, refusal};
 
 /// Retry hint where the map names a cell that has not reached this node, in milliseconds: the control
@@ -192,6 +193,33 @@ impl Registry for ControlRegistry {
             return None;
         }
         Some(parts.buckets.held_by(cell))
+    }
+}
+
+/// What is wrong on our side: by this node's own connections, and by what is declared of sites.
+pub(crate) struct Outages {
+    presence: Presence,
+    control: StateWatch,
+}
+
+impl Outages {
+    pub(crate) fn new(presence: &Presence, control: &StateWatch) -> Self {
+        Self {
+            presence: presence.clone(),
+            control: control.clone(),
+        }
+    }
+}
+
+impl Faults for Outages {
+    fn our_fault(&self, edge: &Edge) -> bool {
+        self.presence.our_fault(edge)
+    }
+
+    fn is_degraded(&self, site: &SiteId) -> bool {
+        let parts = self.control.latest();
+        let site = parts.sites.get(site);
+        site.is_some_and(|site| site.state != SiteState::Up)
     }
 }
 

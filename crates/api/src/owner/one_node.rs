@@ -89,6 +89,10 @@ impl Faults for NoFaults {
     fn our_fault(&self, _edge: &Edge) -> bool {
         false
     }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
+        false
+    }
 }
 
 fn queue_plan() -> QueuePlan {

@@ -32,6 +32,10 @@ impl Faults for NoFault {
     fn our_fault(&self, _edge: &Edge) -> bool {
         false
     }
+
+    fn is_degraded(&self, _site: &SiteId) -> bool {
+        false
+    }
 }
 
 async fn opened(cell: &CellHandle, customer: &str) -> ConversationId {

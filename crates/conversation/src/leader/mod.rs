@@ -35,6 +35,8 @@ pub enum Edge {
 pub trait Faults: Send + Sync + 'static {
     /// Whether this node has had no connection to the client's edge for two seconds.
     fn our_fault(&self, edge: &Edge) -> bool;
+    /// Whether a site is declared degraded or down: its agents may not have seen an offer, though their edges are reached.
+    fn is_degraded(&self, site: &SiteId) -> bool;
 }
 
 /// What the control group knows of a cell: its leader copies it into the cell's log.

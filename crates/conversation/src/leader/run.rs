@@ -400,13 +400,18 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// A tick that says whose offers lapse out of our reach.
+    /// A tick that says whose offers lapse out of our reach, or at a site that is not well.
     fn tick(&self, now: CellTime) -> Tick {
         let by = now.plus_ms(APPLIED_WITHIN_MS);
         let core = &self.duties.core;
         let due = core.view.with(|cell, _| concern::lapsing(cell, by));
+        let (degraded, others): (Vec<_>, Vec<_>) = due
+            .into_iter()
+            .partition(|(_, site)| core.faults.is_degraded(site));
+        let mut excused = self.unreachable(others);
+        excused.extend(degraded.into_iter().map(|(agent, _)| agent));
         Tick {
-            unreachable: self.unreachable(due).into_iter().collect(),
+            unreachable: excused.into_iter().collect(),
         }
     }
 

@@ -23,10 +23,11 @@ use crate::group::LocalGroup;
 /// The edge through which clients come.
 pub const EDGE: NodeId = NodeId(2);
 
-/// Edges out of reach, by hand.
+/// Edges out of reach and sites that are not well, by hand.
 #[derive(Default)]
 pub struct Lost {
     edges: Mutex<BTreeSet<NodeId>>,
+    sites: Mutex<BTreeSet<SiteId>>,
 }
 
 impl Lost {
@@ -34,11 +35,20 @@ impl Lost {
     pub fn cut(&self, edge: NodeId) {
         self.edges.lock().insert(edge);
     }
+
+    /// Declares a site degraded.
+    pub fn degrade(&self, site: SiteId) {
+        self.sites.lock().insert(site);
+    }
 }
 
 impl Faults for Lost {
     fn our_fault(&self, edge: &Edge) -> bool {
         matches!(edge, Edge::Node(node) if self.edges.lock().contains(node))
+    }
+
+    fn is_degraded(&self, site: &SiteId) -> bool {
+        self.sites.lock().contains(site)
     }
 }
 

@@ -231,7 +231,7 @@ impl Command {
 /// Fires what is due.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tick {
-    /// Agents whose clients' edges the leader cannot reach: an offer that lapses was not missed.
+    /// Agents whose clients' edges the leader cannot reach, or whose site is degraded: an offer that lapses was not missed.
     pub unreachable: Vec<AgentId>,
 }
 

@@ -113,12 +113,6 @@ impl Presence {
     }
 }
 
-impl conversation::Faults for Presence {
-    fn our_fault(&self, edge: &Edge) -> bool {
-        Self::our_fault(self, edge)
-    }
-}
-
 /// A connection that is open.
 pub(crate) struct Mark {
     presence: Presence,
