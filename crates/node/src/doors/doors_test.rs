@@ -12,8 +12,8 @@ use domain::ids::{CellId, MachineVersion, NodeId, NodeName, SiteId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use pb::api::v1::{
-    AttachRequest, AttachResponse, ErrorReason, FloorView, MarkRequest, MarkResponse, Refusal,
-    SendRequest,
+    AttachRequest, AttachResponse, ErrorReason, FloorView, MarkRequest, MarkResponse, NodeView,
+    Refusal, SendRequest,
 };
 use pb::raft::v1::{
     ForwardCall, ForwardUp, NodeStatusResponse, ProveRequest, SkipWordRequest, SkipWordResponse,
@@ -38,7 +38,8 @@ use crate::status::OwnAccount;
 pub(super) const MAIN: u32 = 1;
 const SITES: [&str; 3] = ["sha", "fra", "iad"];
 
-struct Nothing;
+/// A node of this id that has nothing.
+struct Nothing(u64);
 
 #[async_trait::async_trait]
 impl OwnAccount for Nothing {
@@ -64,6 +65,10 @@ impl OwnAccount for Nothing {
 
     fn account(&self) -> NodeStatusResponse {
         NodeStatusResponse {
+            node: Some(NodeView {
+                node_id: self.0,
+                ..NodeView::default()
+            }),
             wall_ms: 7,
             ..NodeStatusResponse::default()
         }
@@ -146,7 +151,7 @@ pub(super) struct Fake {
     hint: Option<u64>,
     pub(super) asked: AtomicUsize,
     /// The edges that calls and streams came through.
-    edges: Mutex<Vec<u64>>,
+    pub(super) edges: Mutex<Vec<u64>>,
     /// Messages that it takes of one stream.
     room: usize,
 }
@@ -190,7 +195,7 @@ impl Door for Fake {
 pub(super) struct Bench {
     pub(super) env: Env,
     control: watch::Sender<Arc<ControlParts>>,
-    directory: Directory,
+    pub(super) directory: Directory,
     stop: StopSource,
     pub(super) servers: Vec<Server>,
     presences: Vec<Presence>,
@@ -295,8 +300,8 @@ impl Bench {
             doors: doors.clone(),
             presence,
             control: self.control.subscribe().into(),
-            account: Arc::new(Nothing),
-            hands: Arc::new(Nothing),
+            account: Arc::new(Nothing(id)),
+            hands: Arc::new(Nothing(id)),
         };
         let listening = self.env.network.listen("127.0.0.1:0".parse().unwrap());
         let listener = listening.await.unwrap();
@@ -378,7 +383,7 @@ async fn a_call_waits_for_a_leader_until_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forwarded_call_is_never_forwarded_again() {
+async fn whoever_gets_a_forwarded_call_looks_for_no_leader() {
     let mut bench = Bench::new();
     let leader = bench.owner(true, None);
     bench.node(3, "c", Some(leader.clone())).await;

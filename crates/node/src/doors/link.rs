@@ -21,6 +21,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::conn::Conn;
 use super::credit::WINDOW;
+use super::detour::Detour;
 
 /// Frames that wait for the connection; full means that senders wait.
 const OUT_FRAMES_MAX: usize = 4_096;
@@ -45,6 +46,8 @@ pub(crate) struct Speaker {
 /// Keeps one peer connected.
 pub(super) struct Link {
     state: watch::Receiver<Option<Arc<Conn>>>,
+    /// Another way, while it is not.
+    pub(super) detour: Arc<Detour>,
 }
 
 impl Link {
@@ -56,12 +59,14 @@ impl Link {
         stop: Stop,
     ) -> Self {
         let (says, state) = watch::channel(None);
+        let detour = Arc::<Detour>::default();
         let keeper = Keeper {
             env: env.clone(),
             speaker,
             directory,
             peer,
             says,
+            detour: detour.clone(),
         };
         let keep = async move {
             tokio::select! {
@@ -76,7 +81,7 @@ impl Link {
             }
         };
         env.edge.spawn("forward link", keep).detach();
-        Self { state }
+        Self { state, detour }
     }
 
     /// The open connection, if there is one.
@@ -96,6 +101,7 @@ struct Keeper {
     directory: Directory,
     peer: u64,
     says: watch::Sender<Option<Arc<Conn>>>,
+    detour: Arc<Detour>,
 }
 
 struct Opened {
@@ -204,6 +210,7 @@ impl Keeper {
     async fn serve(&self, opened: Opened) {
         let conn = Conn::new(opened.out, opened.window);
         self.says.send_replace(Some(Arc::clone(&conn)));
+        self.detour.forget();
         tokio::select! {
             biased;
             () = conn.cut.notified() => {}

@@ -1,18 +1,23 @@
 //! The node's way to the owner of every group: local, or one hop over a kept stream.
-//! Promise: a call is tried again only while it was certainly not done and its deadline lasts; a
-//! forwarded call is never forwarded again.
-//! Not here: judging calls (`api::owner`, `control`), the other end of the hop (`serve`).
+//! Promise: a call is tried again only while it was certainly not done and its deadline lasts; whoever gets a forwarded call looks
+//! for no leader.
+//! Not here: judging calls (`api::owner`, `control`), the other end of the hop (`serve`), a second hop where the first one is down
+//! (`detour`).
 
 mod conn;
 mod credit;
+mod detour;
 mod forwarded;
 pub(crate) mod link;
 mod news;
+mod nodes;
 pub(crate) mod presence;
 pub(crate) mod route;
 pub(crate) mod serve;
 mod session;
 
+#[cfg(test)]
+mod detour_test;
 #[cfg(test)]
 mod doors_test;
 #[cfg(test)]
@@ -26,21 +31,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::FloorDetail;
 use api::edge::is_read;
 use domain::control::state::Cell;
 use domain::ids::{CellId, NodeId};
 use mutants::{Mutant, planted};
 use parking_lot::{Mutex, RwLock};
-use pb::api::v1::{ErrorReason, FloorView, Refusal};
-use pb::raft::v1::{
-    CellMarkRequest, CellMarkResponse, FloorViewRequest, ForwardCall, ForwardUp, NodeStatusRequest,
-    NodeStatusResponse, ProveRequest, SkipWordRequest, forward_answer, forward_call,
-};
+use pb::api::v1::{ErrorReason, Refusal};
+use pb::raft::v1::{ForwardCall, ForwardUp, forward_call};
 use ports::{CallAnswer, Door, Leadership, Opened};
 use raft::Directory;
 use runtime::{Env, Stop};
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
 use self::conn::{CallEnd, Conn};
@@ -162,11 +164,12 @@ impl Doors {
 
     /// Whether the edge of `peer` can be reached from here.
     pub(crate) fn is_connected(&self, peer: u64) -> bool {
-        self.shared
-            .links
-            .lock()
-            .get(&peer)
-            .is_some_and(|link| link.conn().is_some())
+        self.open_conn(peer).is_some()
+    }
+
+    /// The connection to a peer, if there is one; none is begun.
+    fn open_conn(&self, peer: u64) -> Option<Arc<Conn>> {
+        self.shared.links.lock().get(&peer)?.conn()
     }
 
     /// Whether a majority of a cell's replicas is here and at the nodes that this one is connected to: then one of them may lead.
@@ -228,128 +231,6 @@ impl Doors {
         }
     }
 
-    /// Asks one node for its own account, waiting no longer than `within`.
-    pub(crate) async fn node_status(
-        &self,
-        node: u64,
-        within: Duration,
-    ) -> Option<NodeStatusResponse> {
-        let request = forward_call::Request::NodeStatus(NodeStatusRequest {});
-        match self.ask_node(node, 0, request, within).await? {
-            forward_answer::Response::NodeStatus(status) => Some(status),
-            _ => None,
-        }
-    }
-
-    /// Asks one node for the counters of its replica of a cell, waiting no longer than `within`.
-    pub(crate) async fn floor_view(
-        &self,
-        node: u64,
-        (cell, detail): (u32, FloorDetail),
-        within: Duration,
-    ) -> Option<FloorView> {
-        let request = forward_call::Request::FloorView(FloorViewRequest {
-            agents: detail == FloorDetail::Agents,
-        });
-        match self.ask_node(node, cell, request, within).await? {
-            forward_answer::Response::FloorView(floor) => Some(floor),
-            _ => None,
-        }
-    }
-
-    /// Asks one node what its replica of a cell has at a log index, waiting no longer than `within`.
-    pub(crate) async fn cell_mark(
-        &self,
-        node: u64,
-        cell: u32,
-        index: u64,
-        within: Duration,
-    ) -> Option<CellMarkResponse> {
-        let request = forward_call::Request::CellMark(CellMarkRequest { index });
-        match self.ask_node(node, cell, request, within).await? {
-            forward_answer::Response::CellMark(mark) => Some(mark),
-            _ => None,
-        }
-    }
-
-    /// Asks one node to do something with itself; `None` when there is no way to it, so that certainly
-    /// nothing was done.
-    pub(crate) async fn node_act(
-        &self,
-        node: u64,
-        request: forward_call::Request,
-        within: Duration,
-    ) -> Option<CallAnswer> {
-        let deadline = Instant::now() + within;
-        let conn = self.conn(node, Instant::now() + NODE_CONN_WAIT).await?;
-        let call = ForwardCall {
-            deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
-            request: Some(request),
-            ..ForwardCall::default()
-        };
-        let late = late(&call);
-        match timeout_at(deadline, conn.call(call)).await {
-            Ok(Ok(answer)) => Some(answer),
-            Ok(Err(CallEnd::NotSent(_))) => None,
-            Ok(Err(CallEnd::Broken)) | Err(_) => Some(Err(late)),
-        }
-    }
-
-    /// Has one node prove its replica of a cell, or asks how far that is.
-    pub(crate) async fn prove(
-        &self,
-        node: u64,
-        cell: u32,
-        ask: ProveRequest,
-        within: Duration,
-    ) -> Option<forward_answer::Response> {
-        let request = forward_call::Request::Prove(ask);
-        self.ask_node(node, cell, request, within).await
-    }
-
-    /// Asks one node, as the leader of a cell's log, to write that an entry is passed over.
-    pub(crate) async fn skip_word(
-        &self,
-        node: u64,
-        cell: u32,
-        word: SkipWordRequest,
-        within: Duration,
-    ) -> CallAnswer {
-        let request = forward_call::Request::SkipWord(word);
-        let answer = self.ask(node, cell, request, within).await;
-        answer.unwrap_or_else(|| Err(refuse::outcome_unknown()))
-    }
-
-    /// Asks one node about itself; `None` when it does not answer in time or has nothing to say.
-    pub(crate) async fn ask_node(
-        &self,
-        node: u64,
-        group: u32,
-        request: forward_call::Request,
-        within: Duration,
-    ) -> Option<forward_answer::Response> {
-        self.ask(node, group, request, within).await?.ok()
-    }
-
-    /// Asks one node; `None` when it does not answer in time.
-    async fn ask(
-        &self,
-        node: u64,
-        group: u32,
-        request: forward_call::Request,
-        within: Duration,
-    ) -> Option<CallAnswer> {
-        let deadline = Instant::now() + within;
-        let conn = self.conn(node, deadline).await?;
-        let call = ForwardCall {
-            group,
-            deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
-            request: Some(request),
-            ..ForwardCall::default()
-        };
-        timeout_at(deadline, conn.call(call)).await.ok()?.ok()
-    }
-
     /// The connection to a peer; waits for one until `deadline`.
     async fn conn(&self, peer: u64, deadline: Instant) -> Option<Arc<Conn>> {
         let link = self.link(peer);
@@ -376,30 +257,19 @@ impl Doors {
             Route::Peer(peer) => peer,
             Route::Nowhere => return Err(refuse::forming("the group")),
         };
-        let Some(conn) = self
-            .conn(peer, deadline.min(Instant::now() + RETRY_PAUSE))
-            .await
-        else {
-            self.shared.routes.forget(call.group, peer);
-            return Err(refuse::not_leader(None));
+        let way = self.way((call.group, peer), deadline).await?;
+        let call = ForwardCall {
+            deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
+            onward_to: way.onward_to,
+            ..call.clone()
         };
-        let mut call = call.clone();
-        call.deadline_ms = millis(deadline.saturating_duration_since(Instant::now()));
-        let reads = call.request.as_ref().is_some_and(is_read);
-        let group = call.group;
+        let (group, reads) = (call.group, reads(&call));
         let answered = tokio::select! {
             biased;
-            answered = timeout_at(deadline, conn.call(call)) => answered,
+            answered = timeout_at(deadline, way.conn.call(call)) => answered,
             () = self.succeeded(group, peer) => Ok(Err(CallEnd::Broken)),
         };
-        match answered {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(CallEnd::NotSent(refusal))) => Err(refusal),
-            // A read that got lost can be asked again; anything else may have been done.
-            Ok(Err(CallEnd::Broken)) if reads => Err(refuse::not_leader(None)),
-            Err(_) if reads => Err(refuse::no_answer()),
-            Ok(Err(CallEnd::Broken)) | Err(_) => Err(refuse::outcome_unknown()),
-        }
+        way.gave(as_answer(answered, reads))
     }
 
     /// Resolves when another node than `peer` has led a group for so long that no answer of `peer` is on its way.
@@ -437,21 +307,19 @@ impl Doors {
         first: &ForwardUp,
         deadline: Instant,
     ) -> Result<Forwarded, Refusal> {
-        let Some(conn) = self
-            .conn(peer, deadline.min(Instant::now() + RETRY_PAUSE))
-            .await
-        else {
-            self.shared.routes.forget(first.group, peer);
-            return Err(refuse::not_leader(None));
-        };
-        let opening = conn.open(first.clone());
-        tokio::select! {
+        let way = self.way((first.group, peer), deadline).await?;
+        let opening = way.conn.open(ForwardUp {
+            onward_to: way.onward_to,
+            ..first.clone()
+        });
+        let opened = tokio::select! {
             biased;
             opened = timeout_at(deadline, opening) => {
                 opened.unwrap_or_else(|_| Err(refuse::not_leader(None)))
             }
             () = self.succeeded(first.group, peer) => Err(refuse::not_leader(None)),
-        }
+        };
+        way.gave(opened)
     }
 
     /// Whether a client has named a cell that does not exist. A new cell is known everywhere soon
@@ -579,9 +447,26 @@ fn may_try_again(refusal: &Refusal) -> bool {
     )
 }
 
+/// Whether a call changes nothing.
+fn reads(call: &ForwardCall) -> bool {
+    call.request.as_ref().is_some_and(is_read)
+}
+
+/// What a caller is told of a call that was given to a connection.
+fn as_answer(answered: Result<Result<CallAnswer, CallEnd>, Elapsed>, reads: bool) -> CallAnswer {
+    match answered {
+        Ok(Ok(answer)) => answer,
+        Ok(Err(CallEnd::NotSent(refusal))) => Err(refusal),
+        // A read that got lost can be asked again; anything else may have been done.
+        Ok(Err(CallEnd::Broken)) if reads => Err(refuse::not_leader(None)),
+        Err(_) if reads => Err(refuse::no_answer()),
+        Ok(Err(CallEnd::Broken)) | Err(_) => Err(refuse::outcome_unknown()),
+    }
+}
+
 /// What a call is told that has no answer by its deadline: a read can be asked again.
 pub(super) fn late(call: &ForwardCall) -> Refusal {
-    match call.request.as_ref().is_some_and(is_read) {
+    match reads(call) {
         true => refuse::no_answer(),
         false => refuse::outcome_unknown(),
     }

@@ -1,5 +1,6 @@
 //! The service that peers' edges call: who connects, calls that concern this node itself, joining.
-//! Promise: the first frame says who speaks to whom; a forwarded call is answered here or refused.
+//! Promise: the first frame says who speaks to whom; a forwarded call is answered here, refused, or passed on to the node that it
+//! names.
 //! Not here: finding the leader (`mod`), streams (`session`), what a call does (`api::owner`,
 //! `control`).
 
@@ -223,6 +224,7 @@ impl Forwards {
         call: ForwardCall,
     ) -> Result<forward_answer::Response, Refusal> {
         match &call.request {
+            _ if call.onward_to != 0 => return self.doors.pass_call(call).await,
             Some(forward_call::Request::NodeStatus(_)) => {
                 return Ok(forward_answer::Response::NodeStatus(self.account.account()));
             }

@@ -278,7 +278,10 @@ impl Session {
             lane: self.forwards.doors.shared.env.edge.clone(),
         };
         // Boxed: the task keeps the room that its first part took, for as long as the stream is on.
-        let opening = async move { doors.open_here(edge, first).await }.boxed();
+        let opening = match first.onward_to {
+            0 => async move { doors.open_here(edge, first).await }.boxed(),
+            _ => async move { doors.pass_stream(first).await }.boxed(),
+        };
         let serving = async move {
             let last = match opening.await {
                 Ok(opened) => served.serve(opened).await,
