@@ -40,6 +40,7 @@ pub(crate) const OURS: &[(&str, &str)] = ours![
     "one-way-cut-back",
     "bad-link",
     "owner-frozen",
+    "owner-frozen-far",
     "clock-jumps",
     "power-loss",
     "sync-fails",

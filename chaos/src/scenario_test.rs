@@ -77,7 +77,7 @@ fn of_several_parts_each_comes_once_before_any_comes_again() {
 #[test]
 fn the_place_of_who_has_left_is_kept_as_long_as_the_scenario_says() {
     let keeps = |name: &str| crate::load::floor(&find(name).unwrap());
-    assert!(keeps("clock-jumps").contains("gone = \"15s\""));
+    assert!(keeps("clock-jumps").contains("gone = \"45s\""));
     assert!(keeps("site-killed").contains("gone = \"120s\""));
 }
 
