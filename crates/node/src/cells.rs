@@ -152,9 +152,9 @@ impl Cells {
 
     /// Whether this node reaches the majority of a cell. One that is no cell any more has the way there say so.
     pub(crate) fn reaches(&self, id: CellId, silent: Duration) -> bool {
-        let CellsParts { control, doors, .. } = &self.shared.parts;
-        match (self.seat(id), control.latest().cells.get(&id)) {
-            (Some(local), _) => local.group.in_touch(silent) || doors.has_detour(id.0),
+        let control = self.shared.parts.control.latest();
+        match (self.seat(id), control.cells.get(&id)) {
+            (Some(local), _) => local.group.in_touch(silent),
             (None, cell) => cell.is_none_or(|cell| self.is_connected_to(id, cell)),
         }
     }

@@ -52,10 +52,23 @@ pub(super) struct Way {
 impl Way {
     /// What came back by it. The third node may reach the peer no more: that is found out anew before anything else goes there.
     pub(super) fn gave<T>(&self, answer: Result<T, Refusal>) -> Result<T, Refusal> {
-        if self.onward_to != 0 && answer.as_ref().is_err_and(may_try_again) {
+        // Only the peer itself names a leader.
+        let is_lost = |no: &Refusal| may_try_again(no) && refuse::leader_of(no).is_none();
+        if self.onward_to != 0 && answer.as_ref().is_err_and(is_lost) {
             self.link.detour.forget();
         }
         answer
+    }
+
+    /// A stream that was opened by it. One through a third node ends when the link is back, and its client opens it again: the owner
+    /// takes that node for the client's edge, and would not see this one fail.
+    pub(super) fn carries(&self, opened: Opened) -> Opened {
+        if self.onward_to == 0 {
+            return opened;
+        }
+        let mut state = self.link.state();
+        let is_back = async move { drop(state.wait_for(Option::is_some).await) };
+        Opened::new(move |ups| Box::pin(opened.join(ups).take_until(is_back)))
     }
 }
 
@@ -138,7 +151,7 @@ impl Doors {
         as_answer(timeout_at(deadline, conn.call(call)).await, reads)
     }
 
-    /// The same of a stream. It keeps this way until it ends.
+    /// The same of a stream.
     pub(super) async fn pass_stream(&self, mut first: ForwardUp) -> Result<Opened, Refusal> {
         let conn = self.onward(&mut first.onward_to)?;
         let opened = timeout(OPEN_DEADLINE, conn.open(first)).await;

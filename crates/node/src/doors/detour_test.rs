@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use pb::api::v1::{AttachRequest, ErrorReason};
 use pb::raft::v1::{ForwardCall, forward_up};
-use ports::{Door, StreamDown, StreamUp};
+use ports::{Door, Leadership, StreamDown, StreamUp};
 use raft::Directory;
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::Doors;
 use super::doors_test::{Bench, Client, Fake, MAIN, attach, mark};
@@ -33,6 +34,7 @@ async fn cut() -> Cut {
     let all = std::mem::replace(&mut bench.directory, Directory::new());
     bench.directory.set(THIRD, all.address(THIRD).unwrap());
     let edge = bench.node(1, "c", None).await;
+    follow(&bench, &edge, LEADER);
     edge.keep(&[THIRD, LEADER]);
     sleep(Duration::from_millis(100)).await;
     Cut {
@@ -41,6 +43,36 @@ async fn cut() -> Cut {
         leader,
         address: all.address(LEADER).unwrap(),
     }
+}
+
+/// The edge has a replica, which names this leader and hears no more.
+fn follow(bench: &Bench, edge: &Doors, leader: u64) {
+    let (says, leadership) = watch::channel(Leadership {
+        term: 1,
+        leader: Some(leader),
+        is_self: false,
+    });
+    std::mem::forget(says);
+    edge.serve(MAIN, bench.owner(false, Some(leader)), leadership);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_hears_nobody_is_not_believed_once_its_leader_has_named_another_one() {
+    let cut = cut().await;
+    follow(&cut.bench, &cut.edge, THIRD);
+    cut.edge.call(mark()).await.expect("it gets through");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_through_a_third_node_ends_when_the_link_is_back() {
+    let cut = cut().await;
+    let opened = cut.edge.open(attach()).await.expect("it is opened");
+    let mut stream = Client::of(opened, &cut.bench.env.edge);
+    assert!(stream.down.recv().await.is_some());
+    let mut next = async || timeout(Duration::from_secs(5), stream.down.recv()).await;
+    assert!(next().await.is_err(), "it goes on");
+    cut.bench.directory.set(LEADER, cut.address);
+    assert!(next().await.expect("it ends").is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -79,7 +79,7 @@ impl Hop {
         };
         let deadline = Instant::now() + QUIET * 1_000;
         let opening = self.edge.open_at(2, &first, deadline);
-        let opened = opening.await.unwrap().opened();
+        let opened = opening.await.unwrap();
         let mut stream = Client::of(opened, &self.bench.env.edge);
         assert_eq!(number_of(stream.down.recv().await), Some(0));
         (stream, self.ends.recv().await.unwrap())

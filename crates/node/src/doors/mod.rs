@@ -46,7 +46,6 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
 use self::conn::{CallEnd, Conn};
-use self::forwarded::Forwarded;
 use self::link::{Link, Speaker};
 use self::route::{Route, Routes};
 use crate::control::StateWatch;
@@ -297,8 +296,7 @@ impl Doors {
             Route::Peer(peer) => peer,
             Route::Nowhere => return Err(refuse::forming("the group")),
         };
-        let stream = self.open_at(peer, first, deadline).await?;
-        Ok(stream.opened())
+        self.open_at(peer, first, deadline).await
     }
 
     async fn open_at(
@@ -306,7 +304,7 @@ impl Doors {
         peer: u64,
         first: &ForwardUp,
         deadline: Instant,
-    ) -> Result<Forwarded, Refusal> {
+    ) -> Result<Opened, Refusal> {
         let way = self.way((first.group, peer), deadline).await?;
         let opening = way.conn.open(ForwardUp {
             onward_to: way.onward_to,
@@ -319,7 +317,7 @@ impl Doors {
             }
             () = self.succeeded(first.group, peer) => Err(refuse::not_leader(None)),
         };
-        way.gave(opened)
+        Ok(way.carries(way.gave(opened)?.opened()))
     }
 
     /// Whether a client has named a cell that does not exist. A new cell is known everywhere soon
@@ -339,9 +337,13 @@ impl Doors {
         tries: &mut Tries,
     ) -> bool {
         let hinted = refuse::leader_of(refusal);
-        if let (Route::Peer(peer), None) = (asked, hinted) {
+        match (asked, hinted) {
             // It leads no more, or is sick, and knows nobody: another member may.
-            self.shared.routes.forget(group, peer);
+            (Route::Peer(peer), None) => self.shared.routes.forget(group, peer),
+            (Route::Peer(peer), Some(leader)) if leader != peer => {
+                self.shared.routes.has_passed_on(group, peer);
+            }
+            _ => {}
         }
         let news = hinted.is_some_and(|leader| self.shared.routes.learn(group, leader));
         if Instant::now() + RETRY_NEEDS >= tries.deadline {

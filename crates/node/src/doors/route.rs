@@ -1,5 +1,6 @@
 //! Where the leader of a group is believed to be.
-//! Promise: what the local replica knows comes first; a hint is believed until it is disproved.
+//! Promise: what the local replica knows comes first, unless its leader has named a successor; a hint is believed until it is
+//! disproved.
 //! Not here: asking (`mod`).
 
 use std::collections::BTreeMap;
@@ -45,6 +46,8 @@ struct Hint {
     leader: Option<u64>,
     /// Counts the members that were asked in vain.
     turn: usize,
+    /// A term whose leader has named another one. A replica that is cut off from both goes on naming the first.
+    over: Option<u64>,
 }
 
 impl Routes {
@@ -80,11 +83,24 @@ impl Routes {
         if known.is_some_and(|known| known.is_self) {
             return Route::Here;
         }
-        match known.and_then(|known| known.leader) {
+        match known.and_then(|known| self.leader_by(group, known)) {
             // Elected and not yet confirmed: its own refusal says so, and the pause passes.
             Some(leader) if leader == self.us => Route::Here,
             Some(leader) => Route::Peer(leader),
             None => self.guess(group),
+        }
+    }
+
+    /// Who leads by the word of the replica here, unless that one has said otherwise since.
+    fn leader_by(&self, group: u32, known: Leadership) -> Option<u64> {
+        let over = self.hints.lock().get(&group).and_then(|hint| hint.over);
+        known.leader.filter(|_| over != Some(known.term))
+    }
+
+    /// `peer` has named another leader: if the replica here takes it for the leader, that term is over.
+    pub(super) fn has_passed_on(&self, group: u32, peer: u64) {
+        if let Some(known) = self.known(group).filter(|known| known.leader == Some(peer)) {
+            self.hints.lock().entry(group).or_default().over = Some(known.term);
         }
     }
 
@@ -156,12 +172,12 @@ impl Routes {
 
     /// Believes that `leader` leads. Whether that is news.
     pub(super) fn learn(&self, group: u32, leader: u64) -> bool {
+        let known = self.known(group);
+        let known = known.and_then(|known| self.leader_by(group, known));
         let mut hints = self.hints.lock();
-        let hint = hints.entry(group).or_default();
-        let news = hint.leader != Some(leader);
-        hint.leader = Some(leader);
+        let before = hints.entry(group).or_default().leader.replace(leader);
         // A local replica is asked first, so a hint is news only where there is none that knows.
-        news && self.known(group).and_then(|known| known.leader).is_none()
+        before != Some(leader) && known.is_none()
     }
 
     /// A refusal as clients read it: they know nodes by name, nodes know each other by id.

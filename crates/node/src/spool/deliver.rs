@@ -66,7 +66,13 @@ impl Spool {
         let first = messages.first();
         let cell = first.and_then(|(_, kept)| self.cell_of(kept));
         // What names no cell is refused on its way.
-        cell.is_none_or(|cell| self.0.touch.reaches(cell))
+        cell.is_none_or(|cell| self.has_way(cell))
+    }
+
+    /// Whether it is worth sending something on to a cell. A way to its leader through a third node says nothing of a majority, so
+    /// that what is new is still kept where it does not get through.
+    pub(super) fn has_way(&self, cell: CellId) -> bool {
+        self.0.touch.reaches(cell) || self.0.doors.has_detour(cell.0)
     }
 
     fn cell_of(&self, kept: &SpooledMessage) -> Option<CellId> {

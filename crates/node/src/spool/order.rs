@@ -36,7 +36,7 @@ impl Spool {
         let Some(writer) = writer else {
             return true;
         };
-        let within = match self.0.touch.reaches(CellId(call.group)) {
+        let within = match self.has_way(CellId(call.group)) {
             true => patience(call) / 2,
             false => ASK_WAIT.min(patience(call) / 2),
         };
