@@ -9,7 +9,7 @@ use ports::{Group, ProposeError, ReadError};
 use store::{GroupId, Record};
 use tokio::time::Instant;
 
-use crate::testing::{Cluster, PATIENCE};
+use crate::testing::{Cluster, GROUP, PATIENCE};
 use crate::{GroupOptions, Profile};
 
 /// Two of them are more than a log keeps in memory here.
@@ -237,36 +237,42 @@ async fn a_leader_with_a_full_disk_leads_on_where_one_disk_alone_has_room() {
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_group_refuses_its_first_entry_where_another_one_has_filled_most_logs() {
-    let cluster = Cluster::of_three().await;
-    cluster.commit(b"one").await;
-    let (leader, term) = cluster.leader().await;
-    for id in [leader, leader % 3 + 1] {
-        fill_by_another_group(&cluster, id).await;
+    for is_own_log_full in [true, false] {
+        let cluster = Cluster::of_three().await;
+        cluster.commit(b"one").await;
+        let (leader, term) = cluster.leader().await;
+        let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let full = [one, if is_own_log_full { leader } else { other }];
+        for id in 1..=3 {
+            // Two are more than the present segment takes, four more than the next one as well.
+            let records = if full.contains(&id) { 4 } else { 2 };
+            fill_by_another_group(&cluster, id, records).await;
+            let log = cluster.nodes[&id].wal.group(GROUP);
+            assert_eq!(log.is_full(), full.contains(&id));
+        }
+        let group = &cluster.nodes[&leader].group;
+        let proposing = group.propose(term, Bytes::from_static(b"two"));
+        let refused = tokio::time::timeout(PATIENCE, proposing).await;
+        assert_eq!(refused.expect("in time").err(), Some(ProposeError::NoRoom));
+        leave(&cluster, &[1, 2, 3], None);
+        cluster.commit(b"three").await;
     }
-    let proposing = cluster.nodes[&leader]
-        .group
-        .propose(term, Bytes::from_static(b"two"));
-    let refused = tokio::time::timeout(PATIENCE, proposing).await;
-    assert_eq!(refused.expect("in time").err(), Some(ProposeError::NoRoom));
-    leave(&cluster, &[1, 2, 3], None);
-    cluster.commit(b"three").await;
 }
 
-/// Uses up what the log of a node has prepared, on a disk that has no more room, and waits until its leader can know.
-async fn fill_by_another_group(cluster: &Cluster, node: u64) {
+/// Appends so many large entries to the log of a node whose disk has no more room, and waits until its leader can know.
+async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
     leave(cluster, &[node], Some(0));
-    // More than the present segment and the next one.
-    let records = (0..4).map(|index| Record {
-        term: 1,
-        leader_node: 1,
-        index,
-        payload: Bytes::from_static(LARGE),
-    });
     let log = cluster.nodes[&node].wal.group(GroupId(8));
-    let appended = log.append(records.collect(), drop).await;
-    appended.expect("they are taken");
-    tokio::time::sleep(Profile::Lan.election_max() * 3).await;
-    assert!(log.is_full());
+    for index in 0..records {
+        let record = Record {
+            term: 1,
+            leader_node: 1,
+            index,
+            payload: Bytes::from_static(LARGE),
+        };
+        log.append(vec![record], drop).await.expect("it is taken");
+        tokio::time::sleep(Profile::Lan.election_max() * 2).await;
+    }
 }
 
 /// The disks of these nodes have so much room.

@@ -295,11 +295,12 @@ impl Upkeep {
         };
         let remedy = stall.step(Instant::now(), seen);
         let has_room = !self.has_no_room();
-        let others_could = || others_could_commit(metrics, &self.shared, (lease, has_room));
+        let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
         // The log is that of all groups: one that has nothing under way knows it before its first entry is stuck.
-        let is_stuck = seen.leads_with_quorum && self.place.log.is_full() && !others_could();
+        let is_stuck =
+            seen.leads_with_quorum && !has_room && !could_commit(!self.place.log.is_full());
         let waits = &self.shared.waits_for_room;
-        waits.store((stall.rebuilt || is_stuck) && !has_room, Ordering::Relaxed);
+        waits.store(is_stuck || (stall.rebuilt && !has_room), Ordering::Relaxed);
         match remedy {
             Remedy::None => {}
             Remedy::RebuildAppends => {
@@ -307,7 +308,7 @@ impl Upkeep {
                 tracing::warn!(group, "commits stand still: new append streams");
                 self.transport.rebuild_appends();
             }
-            Remedy::StepAside if others_could() => {
+            Remedy::StepAside if could_commit(has_room) => {
                 self.step_aside(metrics, "commits stand still").await;
             }
             Remedy::StepAside => {}
