@@ -23,7 +23,7 @@ use crate::assemble::{Given, assemble};
 use crate::cells::Cells;
 use crate::cluster::ClusterView;
 use crate::config::{Config, ConfigFault, Layered, LimitsConfig, Live, Reloaded};
-use crate::control::ControlMachine;
+use crate::control::{ControlMachine, StateWatch};
 use crate::doors::Doors;
 use crate::error::NodeError;
 use crate::found::check_identity;
@@ -106,6 +106,11 @@ impl Node {
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.running.said.is_ready.subscribe()
+    }
+
+    /// Follows the state of the control group here.
+    pub(crate) fn control(&self) -> StateWatch {
+        self.running.cluster.follow()
     }
 
     /// Whether this node leads a cell, as far as it knows.

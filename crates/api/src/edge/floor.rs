@@ -3,6 +3,7 @@
 //! Not here: counting (`domain`), the listings themselves (`owner`), the floor stream (`watching`).
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use domain::ids::CellId;
 use futures::future::join_all;
@@ -206,8 +207,8 @@ impl FloorService for Floors {
         check::name_or_empty("site", &request.site).map_err(status)?;
         check::name_or_empty("page_token", &request.page_token).map_err(status)?;
         let size = limits::AGENTS_PAGE.size(request.page_size);
-        let asked = self.cells().await.into_iter();
-        let asked = asked.map(|cell| (cell, request.clone()));
+        let cells = self.cells().await;
+        let asked = cells.iter().map(|cell| (*cell, request.clone()));
         let answers = ask_each!(self, patience, ListAgents, asked).await?;
         let mut shown = ListAgentsResponse {
             missing_cells: answers.missing,
@@ -216,14 +217,22 @@ impl FloorService for Floors {
         // Every cell has all names of the plan; what it says of its own agents counts.
         // The page ends where the first of them has ended its own, whoever of those names is at home in a silent cell.
         let mut ends: Option<String> = None;
+        // Homes of agents that were not asked, since they do not run yet.
+        let mut forming = BTreeSet::new();
         for (cell, answer) in answers.given {
             shown.applied_index += answer.applied_index;
             let next = Some(answer.next_page_token).filter(|next| !next.is_empty());
             ends = ends.into_iter().chain(next).min();
-            let own = answer.agents.into_iter();
-            let own = own.filter(|agent| self.0.homes().of_agent(&agent.agent) == cell);
-            shown.agents.extend(own);
+            for agent in answer.agents {
+                match self.0.homes().of_agent(&agent.agent) {
+                    home if home == cell => shown.agents.push(agent),
+                    home if !cells.contains(&home) => drop(forming.insert(home)),
+                    _ => {}
+                }
+            }
         }
+        let forming = forming.into_iter().map(|cell| self.0.homes().name_of(cell));
+        shown.missing_cells.extend(forming);
         shown
             .agents
             .sort_by(|one, other| one.agent.cmp(&other.agent));

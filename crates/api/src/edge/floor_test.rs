@@ -164,6 +164,25 @@ async fn a_page_of_agents_who_are_at_home_in_a_silent_cell_leads_on_to_the_next_
 }
 
 #[tokio::test]
+async fn a_list_of_agents_names_a_home_of_theirs_that_does_not_run_yet() {
+    let named = |agent: &str| AgentSummary {
+        agent: agent.to_owned(),
+        ..AgentSummary::default()
+    };
+    let page = || {
+        Ok(Said::ListAgents(ListAgentsResponse {
+            agents: ["al-1", "bo-4"].map(named).into(),
+            ..ListAgentsResponse::default()
+        }))
+    };
+    let (floors, _fake) = floors([page(), page(), page()]);
+    let listed = floors.list_agents(Request::new(ListAgentsRequest::default()));
+    let listed = listed.await.expect("a page").into_inner();
+    assert_eq!(listed.agents, [named("al-1")]);
+    assert_eq!(listed.missing_cells, ["s4-c1"]);
+}
+
+#[tokio::test]
 async fn a_queue_names_the_cells_whose_customers_it_does_not_count() {
     let shown = || Ok(Said::GetQueue(GetQueueResponse::default()));
     let (floors, _fake) = floors([shown(), Err(not_leader(None)), shown()]);

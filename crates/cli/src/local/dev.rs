@@ -60,7 +60,7 @@ async fn run(args: DevArgs, env: Env, (terminal, logs): (Terminal, Logs)) -> Res
     let ready = tokio::select! {
         biased;
         () = signals.next() => None,
-        () = dev.ready() => Some(Ok(())),
+        () = dev.whole() => Some(Ok(())),
         () = wonder(&args) => None,
         error = dev.failure() => Some(Err(Failure::plain(error.to_string()))),
     };

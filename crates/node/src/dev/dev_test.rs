@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use pb::api::v1::watch_floor_response::Response as Told;
 use pb::api::v1::{
-    FloorView, GetStatusRequest, GetStatusResponse, Health, WatchFloorRequest, WatchFloorResponse,
+    FloorView, GetStatusRequest, GetStatusResponse, Health, ListAgentsRequest, WatchFloorRequest,
+    WatchFloorResponse,
 };
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
 use rpc::api::v1::floor_service_client::FloorServiceClient;
@@ -91,6 +92,23 @@ async fn three_nodes_form_one_cluster_that_survives_the_loss_of_any_site() {
         assert_eq!(status.problems, Vec::<String>::new());
     }
     dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn once_it_is_whole_every_node_lists_the_agents_of_all_sites() {
+    for seed in 1..=4 {
+        let env = memory::env(seed);
+        let dev = formed(&env).await;
+        let whole = timeout(Duration::from_secs(20), dev.whole());
+        whole.await.expect("all cells run");
+        for address in dev.api_addresses() {
+            let channel = link::connect(env.network.clone(), address, None).await;
+            let mut floor = FloorServiceClient::new(channel.unwrap());
+            let listed = floor.list_agents(ListAgentsRequest::default()).await;
+            assert_eq!(listed.unwrap().into_inner().agents.len(), 40, "{seed}");
+        }
+        dev.shutdown().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -61,6 +61,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use domain::control::ControlParts;
 use futures::future::{join_all, select_all, try_join_all};
 use runtime::Env;
 use runtime::memory::{MemoryDisk, MemoryIndexes};
@@ -180,6 +181,17 @@ impl Dev {
             async move { drop(ready.wait_for(|ready| *ready).await) }
         };
         join_all(self.nodes.iter().map(wait)).await;
+    }
+
+    /// Resolves when, beside that, every node knows all cells to run. A node takes calls from the first cell on, and until then lacks
+    /// the agents of the others.
+    pub async fn whole(&self) {
+        self.ready().await;
+        for node in &self.nodes {
+            let all_run = |parts: &ControlParts| parts.cells.values().all(|cell| cell.running);
+            // Of a node that has failed `failure` tells.
+            drop(node.control().wait_for(all_run).await);
+        }
     }
 
     /// Resolves when one of the nodes can be of no more use, and says why.
