@@ -6,6 +6,10 @@ use std::time::Duration;
 
 /// A call with all its retries ends within this time.
 pub const CALL_BUDGET_DEFAULT: Duration = Duration::from_secs(15);
+/// Between the furthest sites an answer comes up to 4 s after the leader was lost, and a node gives up half a second before its
+/// client: with less, answers on their way are thrown away for a new connection to another continent. A node that is dead is found
+/// out long before (`sign`).
+const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// Retries end for good: servers forget request ids after 10 minutes, so a copy cannot come later.
 pub const RETRY_FOR_MAX: Duration = Duration::from_secs(120);
 /// Pauses between attempts soon average a second, so that [`RETRY_FOR_MAX`] has room for some 130; this bounds a client whose pauses
@@ -53,7 +57,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             call_budget: CALL_BUDGET_DEFAULT,
-            attempt_timeout: Duration::from_secs(4),
+            attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
             attempts: ATTEMPTS_MAX,
             connect_timeout: CONNECT_TIMEOUT_DEFAULT,
             backoff_base: Duration::from_millis(50),

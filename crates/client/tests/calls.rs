@@ -400,7 +400,8 @@ async fn while_nobody_leads_no_call_is_asked_twice_and_nobody_leaves_a_node_that
     fake.shared.lock().unwrap().is_leaderless = true;
     let customer = fake.client(ALL).customer();
     let election = async {
-        sleep(Duration::from_millis(1_800)).await;
+        // As long as it takes between the furthest sites, and what a node leaves for its answer.
+        sleep(Duration::from_millis(4_500)).await;
         fake.lead();
     };
     let sending = join_all((0..200).map(|_| customer.send(message("hi"))));

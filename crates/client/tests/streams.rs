@@ -210,7 +210,7 @@ async fn a_node_that_lives_has_longer_to_acknowledge_a_message() {
     let begun = tokio::time::Instant::now();
     conversation.send("m1").await.unwrap();
     let took = begun.elapsed();
-    assert!(took >= Duration::from_secs(4), "{took:?}");
+    assert!(took >= Duration::from_secs(5), "{took:?}");
     assert_eq!(fake.asked_nodes(), ["a:1", "b:1"]);
 }
 

@@ -17,7 +17,7 @@ use crate::terminal::Terminal;
 
 /// A floor on which nothing happens is shown again after this long at the latest.
 const QUIET_MAX: Duration = Duration::from_secs(12);
-/// The client leaves a stream that says nothing for an attempt's time longer (4 s), and has a view of another node within moments. Who
+/// The client leaves a stream that says nothing for an attempt's time longer (5 s), and has a view of another node within moments. Who
 /// gives up before waits for the same silent stream again and again.
 const SILENCE_MAX: Duration = QUIET_MAX.saturating_add(Duration::from_secs(8));
 /// Pause after a view that did not come.
