@@ -10,15 +10,16 @@ use anyhow::{Context as _, ensure};
 
 use crate::scenario::Kept;
 
-/// Turns a bit over in the middle of what is written.
+/// Turns a bit over in the middle of what is written. It is none of a zero, which may stand between two frames: no checksum covers
+/// those, and nothing reads them.
 ///
 /// # Errors
 /// When there is no such file, or it is empty.
 pub fn flip(data: &Path, kept: Kept) -> anyhow::Result<()> {
     let path = newest(data, kept)?;
     let mut bytes = std::fs::read(&path)?;
-    let at = written(&bytes) / 2;
-    ensure!(at > 0, "{} is empty", path.display());
+    let at = (written(&bytes) / 2..bytes.len()).find(|at| bytes[*at] != 0);
+    let at = at.with_context(|| format!("{} is empty", path.display()))?;
     bytes[at] ^= 0x10;
     let file = File::options().write(true).open(&path)?;
     file.write_all_at(&bytes[at..=at], at as u64)?;
@@ -38,6 +39,16 @@ pub fn shorten(data: &Path, kept: Kept) -> anyhow::Result<()> {
     file.set_len(half as u64)?;
     file.sync_all()?;
     Ok(())
+}
+
+/// What a node says that has found a file of this kind damaged, whatever becomes of it. The word alone would not do: every new node
+/// says that it mends what is "missing or damaged".
+pub fn told_by(kept: Kept) -> &'static str {
+    match kept {
+        Kept::Log => "of the log is damaged",
+        Kept::Snapshot => ".snap is damaged",
+        Kept::Archive => "closed conversations are damaged",
+    }
 }
 
 /// Bytes up to the last one that is not zero.
@@ -96,5 +107,15 @@ mod tests {
         shorten(dir.path(), Kept::Log).unwrap();
         assert_eq!(std::fs::read(&path).unwrap().len(), 50);
         assert!(flip(dir.path(), Kept::Archive).is_err(), "there is none");
+    }
+
+    #[test]
+    fn zeros_between_two_frames_are_passed_over() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("log")).unwrap();
+        let path = dir.path().join("log/0000000001.wal");
+        std::fs::write(&path, [7, 7, 7, 0, 0, 0, 7, 7]).unwrap();
+        flip(dir.path(), Kept::Log).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), [7, 7, 7, 0, 0, 0, 0x17, 7]);
     }
 }

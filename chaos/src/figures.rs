@@ -88,8 +88,8 @@ pub struct Course {
     pub touched: BTreeSet<String>,
     /// Nodes whose disks have failed a sync.
     pub unsynced: Vec<Unsynced>,
-    /// Nodes of which a file was damaged.
-    pub damaged: BTreeSet<String>,
+    /// Nodes of which a file was damaged, each with the words by which it would say so.
+    pub damaged: BTreeSet<(String, &'static str)>,
     /// How each attempt to empty a node ended.
     pub emptied: Vec<Emptied>,
     /// How long the place of a customer who has left is kept, by the floor plan.

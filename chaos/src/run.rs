@@ -18,6 +18,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::cluster::{LocalCluster, START_PATIENCE, Setup};
+use crate::damage;
 use crate::faults::{Cast, Stage};
 use crate::figures::{self, Course, Emptied, Round, Stories, Whose};
 use crate::gear::{self, Gear};
@@ -37,9 +38,6 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// Votes of a cell where its home and the site nearest to it have two nodes.
 const VOTES_WITH_DEPUTIES: usize = 5;
-
-/// Whatever becomes of a damaged file, its node has said this word.
-const DAMAGED: &str = "damaged";
 
 /// What every run needs.
 pub struct Options {
@@ -295,10 +293,10 @@ impl<'r> Play<'r> {
                     self.course.fails_sync(name, at_us);
                 }
             }
-            What::Flip { node, .. } | What::Shorten { node, .. } => {
+            What::Flip { node, file } | What::Shorten { node, file } => {
                 for at in self.stage.nodes(node, cast) {
                     let name = self.stage.cluster.nodes[at].name.clone();
-                    self.course.damaged.insert(name);
+                    self.course.damaged.insert((name, damage::told_by(*file)));
                 }
             }
             _ => {}
@@ -476,10 +474,12 @@ impl<'r> Play<'r> {
         row.drains_unclear = figures::emptied(&self.course, |ended| ended == Emptied::Unclear);
         row.went_on = figures::went_on(&self.watch.looks(), &self.course);
         let logs = self.stage.logs();
-        let says_it = |(_, said): &&(String, String)| said.contains(DAMAGED);
-        let told: BTreeSet<&String> = logs.iter().filter(says_it).map(|(name, _)| name).collect();
+        let is_told = |(node, words): &&(String, &str)| {
+            let mut said = logs.iter();
+            said.any(|(name, said)| name == node && said.contains(words))
+        };
         let damaged = self.course.damaged.iter();
-        row.undetected = damaged.filter(|name| !told.contains(name)).count();
+        row.undetected = damaged.filter(|damaged| !is_told(damaged)).count();
         row.calls_failed_percent = figures::calls_failed_percent(&calls, &self.course);
         row.elsewhere_p99_ratio = figures::elsewhere_p99_ratio(&calls, &self.course);
         row.patience_off_percent = figures::patience_off_percent(&calls, &self.course);
