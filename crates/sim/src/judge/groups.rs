@@ -235,6 +235,11 @@ impl Groups {
         self.known(group).committed.said(said)
     }
 
+    /// The first entry of a group that no node has shown yet.
+    pub fn due(&mut self, group: u32) -> u64 {
+        self.known(group).next
+    }
+
     /// A node has applied an entry; whether that is news.
     ///
     /// # Errors

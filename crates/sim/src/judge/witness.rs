@@ -30,6 +30,8 @@ pub struct Witness {
     left: BTreeMap<u32, (u64, u64)>,
     /// How far each replica was at the last look.
     stood: BTreeMap<u32, Stands>,
+    /// Of each group whose entries here have begun behind one that the judge lacked.
+    put_off: BTreeMap<u32, PutOff>,
     /// How often it has looked.
     looks: u64,
     /// At which look the whole state of each group was last compared, and how far it had applied then.
@@ -66,6 +68,25 @@ impl Stands {
 /// The whole state of a replica is compared once in about so many looks, and first when its process has begun.
 const COMPARE_LOOKS: u64 = 500;
 
+/// A node may apply an entry and purge it between two looks. For so many looks, a minute by day, others have time to show it.
+const PUT_OFF_LOOKS: u64 = 3_000;
+
+/// Entries that are not told yet, since an earlier one is missing.
+#[derive(Debug, Default)]
+struct PutOff {
+    /// That one, and the look at which it was first missed.
+    missed: Option<(u64, u64)>,
+}
+
+impl PutOff {
+    /// Whether others still have time to show the entry `due`.
+    fn lasts(&mut self, due: u64, look: u64) -> bool {
+        let known = self.missed.filter(|(missed, _)| *missed == due);
+        let (_, since) = *self.missed.insert(known.unwrap_or((due, look)));
+        look < since + PUT_OFF_LOOKS
+    }
+}
+
 impl Witness {
     pub(super) fn new(judge: Judge, node: usize, life: u64) -> Self {
         Self {
@@ -75,6 +96,7 @@ impl Witness {
             next: BTreeMap::new(),
             left: BTreeMap::new(),
             stood: BTreeMap::new(),
+            put_off: BTreeMap::new(),
             looks: 0,
             compared: BTreeMap::new(),
             leavers: BTreeMap::new(),
@@ -193,7 +215,13 @@ impl Witness {
             let Ok(found) = inside.entries(group, *next, applied + 1, LOOK_BYTES).await else {
                 return;
             };
-            if found.is_empty() {
+            let Some((first, _)) = found.first() else {
+                return;
+            };
+            let due = self.judge.groups(|groups| groups.due(group));
+            let is_behind_gap = first.index > due.max(*next);
+            let put_off = self.put_off.entry(group).or_default();
+            if is_behind_gap && put_off.lasts(due, self.looks) {
                 return;
             }
             for (record, chain) in &found {
@@ -312,4 +340,18 @@ async fn had_before(inside: &Inside, group: u32, (term, last): (u64, u64)) -> Op
         index -= 1;
     }
     Some(index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_entry_that_was_purged_unseen_is_waited_for_from_others_and_none_for_ever() {
+        let mut put_off = PutOff::default();
+        assert!(put_off.lasts(1_834, 10));
+        assert!(put_off.lasts(1_834, 9 + PUT_OFF_LOOKS));
+        assert!(!put_off.lasts(1_834, 10 + PUT_OFF_LOOKS));
+        assert!(put_off.lasts(2_500, 20 + PUT_OFF_LOOKS));
+    }
 }
