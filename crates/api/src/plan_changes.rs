@@ -33,12 +33,7 @@ pub fn parse_placed(
     text: &str,
     misplaced: impl Fn(&FloorPlan) -> Vec<domain::control::PlanFault>,
 ) -> Result<FloorPlan, Vec<PlanFault>> {
-    let further = |plan: &FloorPlan| {
-        let mut found = router::check_hours(plan);
-        found.extend(router::words::check(plan));
-        found.extend(misplaced(plan));
-        found
-    };
+    let further = |plan: &FloorPlan| [router::check_plan(plan), misplaced(plan)].concat();
     wire::floor::parse_with(text, further).map_err(faults)
 }
 

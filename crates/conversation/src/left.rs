@@ -12,9 +12,9 @@ use bytes::Bytes;
 use domain::cell::archive::ArchivedUpto;
 use domain::cell::command::{Command, Open};
 use domain::cell::conversation::{Conversation, Phase};
-use domain::cell::opened_before;
 use domain::cell::refusal::Refusal;
 use domain::cell::reply::Done;
+use domain::cell::{EARLIER_MAX, opened_before};
 use domain::ids::{AccountId, AgentId, CellId, ConversationId, CustomerKey, LogIndex};
 use ports::{
     Archive, ArchiveBy, ArchivePlace, ArchiveQuery, GetReportResponse, NoArchive, ReportQuery,
@@ -28,9 +28,6 @@ use crate::handle::CellHandle;
 
 /// Episodes that are followed from the one that a command names: of 2,000 messages each.
 const EPISODES_MAX: usize = 64;
-/// A customer's last conversations that have left in which a repeated `open` is looked for: a copy comes ten
-/// minutes late at the earliest, and seldom after so many conversations.
-const EARLIER_MAX: usize = 8;
 /// Acts and reads that ask an archive at once on one node: each costs a quorum's word, a look-up and at most
 /// a question to every peer, some milliseconds, so that thousands a second pass. Full means come again.
 pub(crate) const LEFT_MAX: usize = 64;

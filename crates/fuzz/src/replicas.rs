@@ -59,7 +59,7 @@ fn read_call(call: Call) {
                 comes_back!(meta, wire::meta_from, wire::meta_to);
             }
         }
-        Call::Hello(_) | Call::AppendEnd(_) | Call::SnapshotChunk(_) | Call::SnapshotEnd(_) => {}
+        Call::Hello(_) | Call::Farewell(_) | Call::SnapshotChunk(_) | Call::SnapshotEnd(_) => {}
     }
 }
 

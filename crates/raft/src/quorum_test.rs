@@ -5,11 +5,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use ports::{Group, ProposeError, ReadError};
 use store::{GroupId, Record};
 use tokio::time::Instant;
 
 use crate::testing::{Cluster, GROUP, PATIENCE};
+use crate::transport::{Answer, SNAPSHOT_STILL_MAX};
 use crate::{GroupOptions, Profile};
 
 /// Two of them are more than a log keeps in memory here.
@@ -51,8 +53,8 @@ async fn until_unread(cluster: &Cluster, id: u64, is_unread: bool) {
         .expect("it says nothing else");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it_reads() {
+/// Three nodes, their leader, and one that is down and lacks what the leader has purged.
+async fn behind_a_snapshot() -> (Cluster, u64, u64) {
     let options = GroupOptions {
         keep_entries: 0,
         ..GroupOptions::default()
@@ -67,6 +69,12 @@ async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it
     cluster.nodes[&leader].group.snapshot().await.unwrap();
     let snapshot = cluster.nodes[&leader].group.status().snapshot;
     cluster.purged(leader, snapshot).await;
+    (cluster, leader, late)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it_reads() {
+    let (mut cluster, leader, late) = behind_a_snapshot().await;
     cluster.start(late).await;
     let disk = cluster.disk(late).clone();
     disk.faults(|faults| faults.reads_fail_each = 1);
@@ -75,6 +83,34 @@ async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it
     let last = cluster.commit(b"three").await;
     cluster.applied(late, last).await;
     assert_eq!(cluster.kept(late), cluster.kept(leader));
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshots_that_their_sender_gave_up_leave_no_files_and_keep_no_later_one_out() {
+    let (mut cluster, leader, late) = behind_a_snapshot().await;
+    let disk = cluster.disk(leader).clone();
+    disk.faults(|faults| faults.reads_fail_each = 1);
+    cluster.start(late).await;
+    // Each attempt begins and fails at its first piece: far more of them than a stream takes at a time.
+    tokio::time::sleep(100 * Profile::Lan.append_deadline()).await;
+    let paths = cluster.disk(late).paths();
+    let begun = paths.iter().filter(|path| path.starts_with("/snapshots"));
+    assert!(begun.count() <= 1, "{paths:?}");
+    disk.faults(|faults| faults.reads_fail_each = 0);
+    let last = cluster.commit(b"three").await;
+    cluster.applied(late, last).await;
+    assert_eq!(cluster.kept(late), cluster.kept(leader));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_whose_sender_falls_silent_is_given_up() {
+    let cluster = Cluster::of_three().await;
+    let began = Instant::now();
+    let (_pieces, answers) = cluster.begin_snapshot(1);
+    let answers = tokio::time::timeout(2 * SNAPSHOT_STILL_MAX, answers.collect::<Vec<_>>());
+    let answers = answers.await.expect("it waits on");
+    assert!(matches!(answers[..], [Answer::Failed(_)]), "{answers:?}");
+    assert!(began.elapsed() >= SNAPSHOT_STILL_MAX);
 }
 
 /// Of three nodes a follower whose machine waits for its disk: what it is to apply has left the memory of its log.

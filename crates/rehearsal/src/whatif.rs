@@ -117,9 +117,7 @@ pub enum NoAnswer {
 /// # Errors
 /// Every fault with its place.
 pub fn plan(text: &str) -> Result<FloorPlan, NoAnswer> {
-    let further =
-        |plan: &FloorPlan| [router::check_hours(plan), router::words::check(plan)].concat();
-    wire::floor::parse_with(text, further).map_err(|faults| {
+    wire::floor::parse_with(text, router::check_plan).map_err(|faults| {
         let told = faults.iter().map(|fault| {
             let meant = fault.suggestion.as_ref();
             let meant = meant.map_or(String::new(), |meant| {

@@ -11,7 +11,7 @@ use domain::plan::{FloorPlan, HoursPlan};
 use schedule::{Hours, Roster, Zone};
 
 /// Every time zone that there is not, and all hours that cannot be read.
-pub fn check_hours(plan: &FloorPlan) -> Vec<PlanFault> {
+pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let fault = |path, said| PlanFault {
         path,
         problem: PlanProblem::Unreadable { said },

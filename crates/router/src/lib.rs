@@ -23,6 +23,11 @@ mod silent_test;
 mod step_test;
 
 pub use choice::Kind;
-pub use hours::{all_hours, check_hours, read_hours, roster};
+pub use hours::{all_hours, read_hours, roster};
 pub use run::{KINDS_MAX, Neighbours, RouterParts, Waits, start};
 pub use waiting::Errands;
+
+/// Every fault of a plan that shows only when its hours and its words are read, which `domain` leaves to this crate.
+pub fn check_plan(plan: &domain::plan::FloorPlan) -> Vec<domain::control::PlanFault> {
+    [hours::check(plan), words::check(plan)].concat()
+}

@@ -126,7 +126,7 @@ pub fn learn(plan: &FloorPlan) -> Option<Intents> {
 }
 
 /// Every fault of rows that ask for words, and of phrases.
-pub fn check(plan: &FloorPlan) -> Vec<PlanFault> {
+pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let rows = compile(plan).err();
     let taught = phrases(plan).next().is_some();
     let unteachable = if taught {

@@ -50,6 +50,10 @@ impl State {
     }
 }
 
+/// A customer's last conversations that are looked at: by rows of the intake table, and for the first copy of a repeated `open`,
+/// which comes ten minutes late at the earliest, and seldom after so many conversations.
+pub const EARLIER_MAX: usize = 8;
+
 /// The first answer to an `open` whose message the copy of a conversation that has left holds.
 ///
 /// # Errors

@@ -61,6 +61,6 @@ pub use apply::{Applied, Cell};
 pub use claimable::{KindOfWork, Room, Waits};
 #[cfg(any(test, feature = "defects"))]
 pub use defects::{Planted, arm_defects};
-pub use left::opened_before;
+pub use left::{EARLIER_MAX, opened_before};
 pub use parts::{FrozenCell, LoadError, Part};
 pub use state::State;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::stream::{BoxStream, SelectAll};
+use futures::stream::{AbortHandle, BoxStream, SelectAll, abortable};
 use futures::{FutureExt, StreamExt};
 use pb::exchange_request::Body;
 use pb::raft::v1 as pb;
@@ -112,7 +112,14 @@ struct Stream {
     out: mpsc::Sender<pb::ExchangeResponse>,
     answers: SelectAll<BoxStream<'static, (u64, Answer)>>,
     appends: BTreeMap<u64, mpsc::Sender<pb::AppendCall>>,
-    snapshots: BTreeMap<u64, mpsc::Sender<Piece>>,
+    snapshots: BTreeMap<u64, Arriving>,
+}
+
+/// A snapshot whose end has not come yet.
+struct Arriving {
+    pieces: mpsc::Sender<Piece>,
+    /// Ends it without waiting for the disk.
+    give_up: AbortHandle,
 }
 
 /// What happens next on a stream.
@@ -223,8 +230,11 @@ impl Stream {
             return Err(pb::FailedReason::NotKnownYet);
         }
         match body {
-            Body::AppendEnd(_) => {
+            Body::Farewell(_) => {
                 self.appends.remove(&call);
+                if let Some(arriving) = self.snapshots.remove(&call) {
+                    arriving.give_up.abort();
+                }
                 Ok(())
             }
             Body::Append(append) => self.append(frame.group, call, append),
@@ -311,23 +321,25 @@ impl Stream {
         call: u64,
         begin: pb::SnapshotBegin,
     ) -> Result<(), pb::FailedReason> {
-        self.snapshots.retain(|_, pieces| !pieces.is_closed());
+        self.snapshots
+            .retain(|_, arriving| !arriving.pieces.is_closed());
         if self.snapshots.len() >= SNAPSHOTS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
         let (pieces, taken) = mpsc::channel(PIECES_WAITING_MAX);
-        self.answer(call, group.snapshot(begin, taken))?;
-        self.snapshots.insert(call, pieces);
+        let (answers, give_up) = abortable(group.snapshot(begin, taken));
+        self.answer(call, answers.boxed())?;
+        self.snapshots.insert(call, Arriving { pieces, give_up });
         Ok(())
     }
 
     fn piece(&mut self, call: u64, piece: Piece) -> Result<(), pb::FailedReason> {
         let last = matches!(piece, Piece::End(_));
-        let Some(pieces) = self.snapshots.get(&call) else {
+        let Some(arriving) = self.snapshots.get(&call) else {
             return Ok(());
         };
         let full = matches!(
-            pieces.try_send(piece),
+            arriving.pieces.try_send(piece),
             Err(mpsc::error::TrySendError::Full(_))
         );
         if full || last {

@@ -175,14 +175,14 @@ impl Call {
         self.conn.out.send(frame).await.map_err(|_| Gone)
     }
 
-    /// Sends a frame if there is room for it.
-    pub(crate) fn send_now(&self, body: pb::exchange_request::Body) {
+    /// Tells the receiver to forget the call, if there is room for a frame.
+    pub(crate) fn say_farewell(&self) {
         let frame = pb::ExchangeRequest {
             call: self.id,
             group: self.group,
-            body: Some(body),
+            body: Some(pb::exchange_request::Body::Farewell(pb::Farewell {})),
         };
-        // Only for farewells: without it the receiver forgets when the connection ends.
+        // Without it the receiver forgets a session when the connection ends, and a snapshot when it has stood still.
         let _ = self.conn.out.try_send(frame);
     }
 

@@ -28,15 +28,13 @@ use tokio::time::Instant;
 use super::held::Held;
 use super::link::{Answer, Call};
 use super::sessions::{Session, SessionItem, failed, refused};
-use super::{APPENDS_IN_FLIGHT_MAX, Lane, Transport};
+use super::{APPENDS_IN_FLIGHT_MAX, Lane, SNAPSHOT_STILL_MAX, Transport};
 use crate::replica::{Shared, SnapshotBody, header_of};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
 
 /// Pieces of a snapshot on the way at a time: enough to keep a link of 250 ms busy at 16 MiB/s.
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
-/// How long a snapshot may stand still: the receiver writes and syncs, then loads its state.
-const SNAPSHOT_STILL_MAX: Duration = Duration::from_secs(60);
 
 /// Makes the clients of one group.
 pub(crate) struct Peers {
@@ -340,6 +338,13 @@ impl Peer {
 struct SnapshotSending {
     call: Call,
     unacked: usize,
+}
+
+impl Drop for SnapshotSending {
+    /// The receiver has a file open for it, and takes only so many at a time. After the end this means nothing.
+    fn drop(&mut self) {
+        self.call.say_farewell();
+    }
 }
 
 impl SnapshotSending {

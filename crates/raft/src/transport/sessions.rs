@@ -195,8 +195,7 @@ impl<S> Session<S> {
 
 impl<S> Drop for Session<S> {
     fn drop(&mut self) {
-        self.call
-            .send_now(pb::exchange_request::Body::AppendEnd(pb::AppendEnd {}));
+        self.call.say_farewell();
     }
 }
 

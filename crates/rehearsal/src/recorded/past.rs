@@ -4,13 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use domain::cell::EARLIER_MAX;
 use domain::cell::command::Open;
 use domain::cell::conversation::Conversation;
 use domain::ids::{AccountId, ConversationId, CustomerKey};
 use router::words::Earlier;
-
-/// No row can ask for more earlier conversations than these.
-const EARLIER_MAX: usize = 8;
 
 /// Ended conversations by customer.
 #[derive(Debug, Default)]

@@ -38,7 +38,7 @@ pub struct Limits {
 /// # Errors
 /// When the log or the number of snapshots is over its bound.
 pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)>) -> Found {
-    let (mut log_bytes, mut snapshots) = (0, 0);
+    let (mut log_bytes, mut snapshots) = (0, Vec::new());
     for (path, bytes) in files {
         let name = path.file_name().map(|name| name.to_string_lossy());
         let name = name.unwrap_or_default();
@@ -46,7 +46,7 @@ pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)
             let is_of_log = path.iter().all(|step| step != JOURNAL);
             log_bytes += if is_of_log { bytes } else { 0 };
         } else if name.contains(".snap") {
-            snapshots += 1;
+            snapshots.push(name);
         }
     }
     let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_AT_HAND;
@@ -56,8 +56,9 @@ pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)
         return Err((RULE, seen));
     }
     let most = SNAPSHOTS_OF_GROUP * limits.groups;
-    if snapshots > most {
-        let seen = format!("there are {snapshots} snapshots, and {most} are the most");
+    if snapshots.len() > most {
+        let (count, names) = (snapshots.len(), snapshots.join(", "));
+        let seen = format!("there are {count} snapshots, and {most} are the most: {names}");
         return Err((RULE, seen));
     }
     Ok(())
