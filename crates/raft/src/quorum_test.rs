@@ -5,13 +5,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use ports::{Group, ProposeError, ReadError};
 use store::{GroupId, Record};
 use tokio::time::Instant;
 
 use crate::testing::{Cluster, GROUP, PATIENCE};
-use crate::transport::{Answer, SNAPSHOT_STILL_MAX};
 use crate::{GroupOptions, Profile};
 
 /// Two of them are more than a log keeps in memory here.
@@ -86,7 +84,7 @@ async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_that_their_sender_gave_up_leave_no_files_and_keep_no_later_one_out() {
+async fn snapshots_that_their_sender_gave_up_do_not_pile_up_and_keep_no_later_one_out() {
     let (mut cluster, leader, late) = behind_a_snapshot().await;
     let disk = cluster.disk(leader).clone();
     disk.faults(|faults| faults.reads_fail_each = 1);
@@ -100,17 +98,6 @@ async fn snapshots_that_their_sender_gave_up_leave_no_files_and_keep_no_later_on
     let last = cluster.commit(b"three").await;
     cluster.applied(late, last).await;
     assert_eq!(cluster.kept(late), cluster.kept(leader));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_snapshot_whose_sender_falls_silent_is_given_up() {
-    let cluster = Cluster::of_three().await;
-    let began = Instant::now();
-    let (_pieces, answers) = cluster.begin_snapshot(1);
-    let answers = tokio::time::timeout(2 * SNAPSHOT_STILL_MAX, answers.collect::<Vec<_>>());
-    let answers = answers.await.expect("it waits on");
-    assert!(matches!(answers[..], [Answer::Failed(_)]), "{answers:?}");
-    assert!(began.elapsed() >= SNAPSHOT_STILL_MAX);
 }
 
 /// Of three nodes a follower whose machine waits for its disk: what it is to apply has left the memory of its log.

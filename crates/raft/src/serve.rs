@@ -24,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::log::{committed, id_of};
 use crate::profile::Profile;
 use crate::replica::{Replica, Shared, SnapshotBody, SnapshotPlace};
-use crate::transport::{Answer, Inbound, Piece, SNAPSHOT_STILL_MAX, failure};
+use crate::transport::{Answer, Inbound, Piece, failure};
 use crate::types::{SnapshotMeta, Types, Vote};
 use crate::wire::{self, BadMessage};
 
@@ -255,12 +255,7 @@ impl Taking {
                 Err(answer) => return Some((answer, self)),
             },
         };
-        // The farewell of a sender that gave up may have found no room.
-        let Ok(piece) = tokio::time::timeout(SNAPSHOT_STILL_MAX, self.pieces.recv()).await else {
-            let stands_still = BadMessage::new("a snapshot whose next piece does not come");
-            return Some((protocol(&stands_still), self));
-        };
-        match piece? {
+        match self.pieces.recv().await? {
             Piece::Chunk(chunk) => match take_chunk(&mut arriving, chunk).await {
                 Ok(sequence) => {
                     self.step = Step::Pieces(arriving);

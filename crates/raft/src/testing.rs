@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::Stream;
-use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use pb::raft::v1 as pb;
 use ports::{Frozen, Group, Leadership, Machine, Position, RestoreError};
@@ -20,13 +19,10 @@ use runtime::memory::{MemoryDisk, MemoryNetwork, Unsynced};
 use runtime::{BoxConn, Env, Listener, Purpose, Task};
 use store::{GroupId, SnapshotStore, Wal, WalOptions};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
-use crate::transport::{Answer, Lane, Piece};
-use crate::types::SnapshotMeta;
-use crate::wire;
+use crate::transport::Lane;
 use crate::{Directory, GroupHandle, GroupOptions, GroupSpec, Host, Identity, Member, Profile};
 
 /// The group that the tests run.
@@ -303,21 +299,6 @@ impl Cluster {
             leadership_transfer: false,
         };
         group.pre_vote(call).await;
-    }
-
-    /// Begins to send node `id` a snapshot: where its pieces go, and what is answered.
-    pub(crate) fn begin_snapshot(
-        &self,
-        id: u64,
-    ) -> (mpsc::Sender<Piece>, BoxStream<'static, Answer>) {
-        let transport = &self.nodes[&id].host.transport;
-        let group = transport.group(GROUP.0).expect("it is served");
-        let begin = pb::SnapshotBegin {
-            vote: Some(pb::Vote::default()),
-            meta: Some(wire::meta_to(&SnapshotMeta::default())),
-        };
-        let (pieces, taken) = mpsc::channel(1);
-        (pieces, group.snapshot(begin, taken))
     }
 
     /// The node that leads, once one does, and its term.

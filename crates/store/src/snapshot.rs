@@ -256,7 +256,11 @@ impl Inner {
     async fn remove_unfinished(&self) -> io::Result<()> {
         for name in self.disk.list(&self.dir).await? {
             if name.ends_with(UNFINISHED) && !self.writing.lock().contains(&name) {
-                self.disk.remove(&self.dir.join(name)).await?;
+                match self.disk.remove(&self.dir.join(name)).await {
+                    // Since it was listed it was finished, or removed for another one that begins.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    removed => removed?,
+                }
             }
         }
         Ok(())

@@ -62,6 +62,21 @@ async fn an_unfinished_snapshot_is_not_current_and_its_file_goes() {
 }
 
 #[tokio::test]
+async fn snapshots_that_begin_together_do_not_fail_over_what_both_clear_away() {
+    let parent = tempfile::tempdir().unwrap();
+    let env = Env {
+        disk: Arc::new(runtime::real::RealDisk::start().unwrap()),
+        ..memory::env(1)
+    };
+    let store = SnapshotStore::open(&env, parent.path()).await.unwrap();
+    let begin = |group| store.begin(GroupId(group), Bytes::new());
+    // Each round leaves its files to the next one.
+    for _ in 0..10 {
+        tokio::try_join!(begin(1), begin(2)).unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_newer_snapshot_replaces_the_older_which_its_readers_keep() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();

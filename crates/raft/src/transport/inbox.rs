@@ -1,7 +1,7 @@
 //! The accepting side of every lane.
 //! Promise: a stream is served only after a `Hello` of a member that names this cluster, this node and
 //! this profile, and ends when that one is removed; what is not taken is answered so, and the stream
-//! lives on.
+//! lives on; a group that answers nothing takes no other group's places.
 //! Not here: what a group does with a call (`serve`).
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use futures::{FutureExt, StreamExt};
 use pb::exchange_request::Body;
 use pb::raft::v1 as pb;
 use rpc::raft::v1::raft_service_server::RaftService;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -33,7 +33,10 @@ const SESSIONS_MAX: usize = 1_024;
 /// Calls of one stream that are being answered: its sessions, and for each of as many groups a
 /// heartbeat, two votes and a transfer. One more is refused.
 pub(super) const ANSWERING_MAX: usize = SESSIONS_MAX + 4 * SESSIONS_MAX;
-/// Snapshots that one stream takes in at a time: a peer encodes one, as many are ending. One more is
+/// How long a call is still worked on that nobody waits for: one with a single answer from when it came, which is longer than
+/// the deadline of any, and a session from its farewell.
+pub(super) const UNWANTED_MAX: Duration = Duration::from_secs(5);
+/// Snapshots that one stream takes in at a time: a peer sends one, others are ending. One more is
 /// refused.
 pub(super) const SNAPSHOTS_MAX: usize = 16;
 /// The group that holds the list of members.
@@ -111,8 +114,15 @@ struct Stream {
     standing: Standing,
     out: mpsc::Sender<pb::ExchangeResponse>,
     answers: SelectAll<BoxStream<'static, (u64, Answer)>>,
-    appends: BTreeMap<u64, mpsc::Sender<pb::AppendCall>>,
+    appends: BTreeMap<u64, Appending>,
     snapshots: BTreeMap<u64, Arriving>,
+}
+
+/// An append session that its sender has not left.
+struct Appending {
+    calls: mpsc::Sender<pb::AppendCall>,
+    /// Dropped, it tells that nobody waits for answers.
+    _wanted: oneshot::Sender<()>,
 }
 
 /// A snapshot whose end has not come yet.
@@ -275,7 +285,8 @@ impl Stream {
             Body::SnapshotBegin(begin) => return self.begin_snapshot(group, call, begin),
             _ => return Err(pb::FailedReason::Protocol),
         };
-        self.answer(call, answering.into_stream().boxed())
+        let unwanted = tokio::time::sleep(UNWANTED_MAX);
+        self.answer(call, answering.into_stream().take_until(unwanted).boxed())
     }
 
     fn append(
@@ -285,7 +296,7 @@ impl Stream {
         append: pb::AppendCall,
     ) -> Result<(), pb::FailedReason> {
         let appends = match self.appends.get(&call) {
-            Some(appends) => appends.clone(),
+            Some(session) => session.calls.clone(),
             None => self.begin_appends(group, call)?,
         };
         if let Err(mpsc::error::TrySendError::Full(_)) = appends.try_send(append) {
@@ -305,14 +316,21 @@ impl Stream {
             .transport
             .group(group)
             .ok_or(pb::FailedReason::UnknownGroup)?;
-        self.appends.retain(|_, appends| !appends.is_closed());
+        self.appends.retain(|_, session| !session.calls.is_closed());
         if self.appends.len() >= SESSIONS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
-        let (appends, calls) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
-        self.answer(call, group.appends(calls))?;
-        self.appends.insert(call, appends.clone());
-        Ok(appends)
+        let (calls, taken) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
+        let (wanted, left) = oneshot::channel();
+        // What has arrived may still be appended: the next session need not send it again.
+        let unwanted = left.then(|_| tokio::time::sleep(UNWANTED_MAX));
+        self.answer(call, group.appends(taken).take_until(unwanted).boxed())?;
+        let session = Appending {
+            calls: calls.clone(),
+            _wanted: wanted,
+        };
+        self.appends.insert(call, session);
+        Ok(calls)
     }
 
     fn begin_snapshot(

@@ -1,6 +1,6 @@
 //! One lane to one peer, kept connected while it is used.
 //! Promise: a call either gets answers or its channel closes; a broken connection closes every
-//! call on it at once and the next use dials anew.
+//! call on it at once and the next use dials anew; what the peer keeps for a call, it is told to forget when that is dropped.
 //! Not here: deadlines of single calls (`peer`, `sessions`).
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pb::exchange_request::Body;
 use pb::raft::v1 as pb;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -40,6 +41,9 @@ pub(crate) struct Link {
     peer: u64,
     state: watch::Receiver<State>,
     wanted: Arc<Notify>,
+    /// Held by the snapshot whose pieces are on the way. Those of several would wait for each other in the connection, on a
+    /// thin line for longer than any of them may stand still.
+    pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
 /// An open connection and the calls that wait on it.
@@ -49,6 +53,9 @@ pub(crate) struct Conn {
     last_call: AtomicU64,
     heard: Mutex<Instant>,
     cut: Notify,
+    /// Dropped calls whose farewell is not sent yet. Each had a frame in `out`, so they come no faster than that is emptied.
+    farewells: Mutex<Vec<(u64, u32)>>,
+    has_farewells: Notify,
 }
 
 impl Link {
@@ -68,6 +75,7 @@ impl Link {
             peer,
             state,
             wanted,
+            turn: tokio::sync::Mutex::default(),
         })
     }
 
@@ -134,7 +142,24 @@ impl Conn {
             id,
             group,
             answers,
+            is_kept: false,
             conn: Arc::clone(self),
+        }
+    }
+
+    /// Sends the farewells of dropped calls, until the connection is gone. None may be lost to a full queue: the peer has
+    /// only so many places for sessions and snapshots.
+    async fn say_farewells(&self) {
+        loop {
+            self.has_farewells.notified().await;
+            let due = std::mem::take(&mut *self.farewells.lock());
+            for (call, group) in due {
+                let body = Some(Body::Farewell(pb::Farewell {}));
+                let frame = pb::ExchangeRequest { call, group, body };
+                if self.out.send(frame).await.is_err() {
+                    return;
+                }
+            }
         }
     }
 
@@ -157,6 +182,8 @@ pub(crate) struct Call {
     id: u64,
     group: u32,
     answers: mpsc::Receiver<Answer>,
+    /// The peer keeps something for it from one frame to the next.
+    is_kept: bool,
     conn: Arc<Conn>,
 }
 
@@ -166,24 +193,19 @@ pub(crate) struct Gone;
 
 impl Call {
     /// Sends a frame; waits while the connection has too many unsent ones.
-    pub(crate) async fn send(&self, body: pb::exchange_request::Body) -> Result<(), Gone> {
+    pub(crate) async fn send(&mut self, body: Body) -> Result<(), Gone> {
+        let is_kept = matches!(
+            body,
+            Body::Append(_) | Body::SnapshotBegin(_) | Body::SnapshotChunk(_)
+        );
         let frame = pb::ExchangeRequest {
             call: self.id,
             group: self.group,
             body: Some(body),
         };
-        self.conn.out.send(frame).await.map_err(|_| Gone)
-    }
-
-    /// Tells the receiver to forget the call, if there is room for a frame.
-    pub(crate) fn say_farewell(&self) {
-        let frame = pb::ExchangeRequest {
-            call: self.id,
-            group: self.group,
-            body: Some(pb::exchange_request::Body::Farewell(pb::Farewell {})),
-        };
-        // Without it the receiver forgets a session when the connection ends, and a snapshot when it has stood still.
-        let _ = self.conn.out.try_send(frame);
+        self.conn.out.send(frame).await.map_err(|_| Gone)?;
+        self.is_kept = is_kept;
+        Ok(())
     }
 
     /// The next answer, or `None` when the connection is gone.
@@ -202,6 +224,10 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         self.conn.calls.lock().remove(&self.id);
+        if self.is_kept {
+            self.conn.farewells.lock().push((self.id, self.group));
+            self.conn.has_farewells.notify_one();
+        }
     }
 }
 
@@ -270,12 +296,15 @@ impl Keeper {
             last_call: AtomicU64::new(0),
             heard: Mutex::new(Instant::now()),
             cut: Notify::new(),
+            farewells: Mutex::default(),
+            has_farewells: Notify::new(),
         });
         self.says.send_replace(State::Up(Arc::clone(&conn)));
         tokio::select! {
             biased;
             () = conn.cut.notified() => {}
             () = receive(&conn, opened.incoming) => {}
+            () = conn.say_farewells() => {}
         }
         self.says.send_replace(State::Connecting);
         conn.calls.lock().clear();

@@ -5,6 +5,8 @@
 //! Not here: what the calls mean (`openraft`), TLS and listening (`node`).
 
 mod connect;
+#[cfg(test)]
+mod given_up_test;
 mod held;
 mod inbox;
 mod link;
@@ -40,8 +42,6 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
 /// new connection over a wide-area link takes seconds to carry. That such a lane is dead shows by the deadlines of what
 /// was sent on it.
 pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a snapshot may stand still before either side gives it up: the receiver writes and syncs, then loads its state.
-pub(crate) const SNAPSHOT_STILL_MAX: Duration = Duration::from_secs(60);
 /// Bytes on the way in one stream: the appends of one window on a link of 250 ms.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// Appends of one session that may be unanswered; openraft queues as many at the receiver.

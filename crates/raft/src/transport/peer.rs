@@ -28,13 +28,15 @@ use tokio::time::Instant;
 use super::held::Held;
 use super::link::{Answer, Call};
 use super::sessions::{Session, SessionItem, failed, refused};
-use super::{APPENDS_IN_FLIGHT_MAX, Lane, SNAPSHOT_STILL_MAX, Transport};
+use super::{APPENDS_IN_FLIGHT_MAX, Lane, Transport};
 use crate::replica::{Shared, SnapshotBody, header_of};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
 
 /// Pieces of a snapshot on the way at a time: enough to keep a link of 250 ms busy at 16 MiB/s.
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
+/// How long a snapshot may stand still: the receiver writes and syncs, then loads its state.
+const SNAPSHOT_STILL_MAX: Duration = Duration::from_secs(60);
 
 /// Makes the clients of one group.
 pub(crate) struct Peers {
@@ -298,6 +300,8 @@ impl Peer {
         let SnapshotBody::Stored(file) = body else {
             return Err(failed("only a stored snapshot can be sent"));
         };
+        let link = self.transport.link(self.target, Lane::Snapshot);
+        let turn = link.turn.lock().await;
         let deadline = Instant::now() + self.transport.identity.profile.dial_deadline();
         let call = self
             .open(Lane::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline)
@@ -316,7 +320,7 @@ impl Peer {
             .await
             .map_err(|error| self.unread(&error))?
         {
-            sending.leave_room().await?;
+            sending.until_unacked(CHUNKS_IN_FLIGHT_MAX - 1).await?;
             let crc32c = crc32c::crc32c(&data);
             let chunk = pb::SnapshotChunk {
                 sequence,
@@ -330,6 +334,9 @@ impl Peer {
         sending
             .send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence }))
             .await?;
+        sending.until_unacked(0).await?;
+        // Installing it takes nothing of the connection.
+        drop(turn);
         sending.finish().await.map(SnapshotResponse::new)
     }
 }
@@ -340,15 +347,8 @@ struct SnapshotSending {
     unacked: usize,
 }
 
-impl Drop for SnapshotSending {
-    /// The receiver has a file open for it, and takes only so many at a time. After the end this means nothing.
-    fn drop(&mut self) {
-        self.call.say_farewell();
-    }
-}
-
 impl SnapshotSending {
-    async fn send(&self, body: Body) -> Rpc<()> {
+    async fn send(&mut self, body: Body) -> Rpc<()> {
         match tokio::time::timeout(SNAPSHOT_STILL_MAX, self.call.send(body)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(failed("the connection ended")),
@@ -365,9 +365,9 @@ impl SnapshotSending {
         }
     }
 
-    /// Waits until one more piece may be sent.
-    async fn leave_room(&mut self) -> Rpc<()> {
-        while self.unacked >= CHUNKS_IN_FLIGHT_MAX {
+    /// Waits until at most so many pieces are on the way.
+    async fn until_unacked(&mut self, most: usize) -> Rpc<()> {
+        while self.unacked > most {
             match self.answer().await? {
                 Answer::SnapshotAck(_) => self.unacked -= 1,
                 _ => return Err(nonsense("a snapshot's acknowledgement")),
@@ -378,15 +378,12 @@ impl SnapshotSending {
 
     /// Waits until the receiver has installed it.
     async fn finish(&mut self) -> Rpc<Vote> {
-        loop {
-            match self.answer().await? {
-                Answer::SnapshotAck(_) => {}
-                Answer::Snapshot(answer) => {
-                    let vote = answer.vote.map(wire::vote_from);
-                    return vote.ok_or_else(|| nonsense("a snapshot's answer"));
-                }
-                _ => return Err(nonsense("a snapshot's answer")),
+        match self.answer().await? {
+            Answer::Snapshot(answer) => {
+                let vote = answer.vote.map(wire::vote_from);
+                vote.ok_or_else(|| nonsense("a snapshot's answer"))
             }
+            _ => Err(nonsense("a snapshot's answer")),
         }
     }
 }

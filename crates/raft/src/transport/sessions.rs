@@ -193,12 +193,6 @@ impl<S> Session<S> {
     }
 }
 
-impl<S> Drop for Session<S> {
-    fn drop(&mut self) {
-        self.call.say_farewell();
-    }
-}
-
 /// How long so many bytes may be on the way beyond the time of an answer.
 fn on_the_way(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1_000 / LINK_BYTES_PER_S)

@@ -119,14 +119,14 @@ fn heavy(bytes: usize) -> AppendEntriesRequest<Types> {
 }
 
 /// Node 1 and node 2 on one network; node 2 serves.
-struct Pair {
-    near: Host,
-    far: Host,
+pub(super) struct Pair {
+    pub(super) near: Host,
+    pub(super) far: Host,
     network: MemoryNetwork,
     server: Task<()>,
 }
 
-async fn pair(near: Identity, far: Identity) -> Pair {
+pub(super) async fn pair(near: Identity, far: Identity) -> Pair {
     let network = MemoryNetwork::default();
     let env = |seed| Env {
         network: Arc::new(network.clone()),
