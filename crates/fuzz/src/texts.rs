@@ -6,7 +6,8 @@ use std::fmt::{Debug, Display};
 use std::path::Path;
 use std::str::FromStr;
 
-use domain::ids::{ConversationId, OfferId, QueueId, RequestId};
+use api::edge::merged;
+use domain::ids::{CellId, ConversationId, OfferId, QueueId, RequestId};
 use node::config::{Config, Layered, Sources};
 use pb::api::v1::SearchArchiveRequest;
 use runtime::memory::MemoryDisk;
@@ -146,6 +147,11 @@ pub fn tokens(data: &[u8]) {
     if let Ok(Some(place)) = api::Place::of(text) {
         assert_eq!(api::Place::of(&place.token()), Ok(Some(place)));
     }
+    let cells = [1, 2, u32::MAX].map(CellId);
+    if let Ok(places) = merged::places(&cells, text) {
+        assert!(places.keys().all(|cell| cells.contains(cell)));
+        assert_eq!(merged::places(&cells, &merged::token(&places)), Ok(places));
+    }
     let search = SearchArchiveRequest {
         page_token: text.to_owned(),
         ..SearchArchiveRequest::default()
@@ -242,6 +248,7 @@ pub fn token_seeds() -> Vec<Vec<u8>> {
         "o1-1-42",
         "6f1c2d3e-0000-4abc-8def-0123456789ab",
         "1.ffffffffffffffff.11",
+        "1:1.ff.11,2:",
         "000001a0ffffffff00000000000000070000002a",
         "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         "客服 team.3",

@@ -11,13 +11,13 @@ use pb::api::v1::{ConversationState, ConversationSummary, Refusal};
 use crate::errors::field_invalid;
 
 /// Where a list goes on in each cell; a cell that is not named has nothing more.
-pub(super) type Places = BTreeMap<CellId, String>;
+pub type Places = BTreeMap<CellId, String>;
 
 /// Reads a token of a list over these cells; without one it begins in all of them.
 ///
 /// # Errors
 /// For what no list gave out.
-pub(super) fn places(cells: &[CellId], token: &str) -> Result<Places, Refusal> {
+pub fn places(cells: &[CellId], token: &str) -> Result<Places, Refusal> {
     if token.is_empty() {
         return Ok(cells.iter().map(|cell| (*cell, String::new())).collect());
     }
@@ -30,7 +30,9 @@ pub(super) fn places(cells: &[CellId], token: &str) -> Result<Places, Refusal> {
     places.ok_or_else(|| field_invalid("page_token", "was not given out by a listing"))
 }
 
-fn token(places: &Places) -> String {
+/// The token with which a list goes on at these places.
+#[must_use]
+pub fn token(places: &Places) -> String {
     let parts = places.iter().map(|(cell, place)| format!("{cell}:{place}"));
     parts.collect::<Vec<_>>().join(",")
 }

@@ -10,7 +10,7 @@ mod customer;
 mod explained;
 mod floor;
 mod joined;
-mod merged;
+pub mod merged;
 mod seen;
 mod stream;
 mod streams;
