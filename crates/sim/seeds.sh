@@ -3,7 +3,7 @@
 #
 #   crates/sim/seeds.sh FIRST COUNT [HOURS] [--ledger]
 #
-# HOURS are simulated hours of faults for each seed, 0.1 where nothing is said. JOBS processes run at a time, as many
+# HOURS are simulated hours of faults for each seed, 0.25 where nothing is said. JOBS processes run at a time, as many
 # as there are processors. After SECONDS_MAX, if that is set, no further seed begins: the last line says how many that
 # left out, and fewer than SEEDS_MIN, 1 where nothing is said, are a failure. A seed may take SEED_SECONDS_MAX; where
 # nothing is said, 20 minutes and half its simulated hours.
@@ -15,7 +15,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 first=${1:?the first seed}
 count=${2:?how many seeds}
 shift 2
-hours=0.1
+hours=0.25
 ledger=false
 for word in "$@"; do
     case $word in

@@ -29,8 +29,9 @@ struct Args {
     /// The seed: everything is drawn from it.
     #[arg(long, required_unless_present_any = ["mutants", "check"])]
     seed: Option<u64>,
-    /// Simulated hours of faults.
-    #[arg(long, default_value_t = 0.1)]
+    /// Simulated hours of faults. The archive has something to lose from 0.2 on; from 2 on it is a night, in which few write and
+    /// faults are far between.
+    #[arg(long, default_value_t = 0.25)]
     hours: f64,
     /// Faults that may come, by name and comma; `all`, or `none`.
     #[arg(long, default_value = "all")]

@@ -41,8 +41,8 @@ const ENDS_MS: u64 = 400_000;
 const READS_MS: u64 = 1_200_000;
 /// While nothing arrives at any host, time moves on by so many milliseconds at once: as much as in seeds with long ticks.
 const LEAP_MS: u64 = 5;
-/// The whole state of a cell is gone through once in so many looks, and at the end: each entry is judged by what it touches.
-const SWEEP_LOOKS: u64 = 500;
+/// The whole state of a cell is gone through so often, and at the end: each entry is judged by what it touches.
+const SWEEP_MS: u64 = 1_000;
 /// A process that ended by itself is started again after this.
 const START_AGAIN_MS: u64 = 2_000;
 /// While faults come, of all customers together one has a message acknowledged in so many mean pauses of a single one.
@@ -464,7 +464,7 @@ impl Run {
         let now_ms = self.world.now_ms();
         self.judge.set_now_us(now_ms * 1_000);
         self.look_after_processes(now_ms);
-        if now_ms >= self.swept_ms + SWEEP_LOOKS * self.params.look_ms {
+        if now_ms >= self.swept_ms + SWEEP_MS {
             self.swept_ms = now_ms;
             self.sweep();
         }

@@ -43,6 +43,17 @@ fn a_seed_gives_the_same_run_in_every_process_byte_for_byte() {
 }
 
 #[test]
+fn a_run_that_writes_its_trace_and_history_takes_the_same_course() {
+    let file = |name| format!("{}/same-course-{name}", env!("CARGO_TARGET_TMPDIR"));
+    let (trace, history) = (file("trace.txt"), file("history.jsonl"));
+    let (_, plain) = run(14, &["--hours", "0.002"]);
+    let asked = ["--hours", "0.002", "--trace", &trace, "--history", &history];
+    let (held, written) = run(14, &asked);
+    assert!(held, "{written}");
+    assert_eq!(last_line(&plain), last_line(&written));
+}
+
+#[test]
 fn another_seed_gives_another_run() {
     let hash = |seed| {
         let (_, printed) = run(seed, &["--hours", "0.002", "--faults", "none"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Breach;
+use super::Found;
 
 /// The rule's name.
 pub const RULE: &str = "election safety";
@@ -23,11 +23,11 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// A process says that it leads in a term; whether that is news.
+    /// A process says that it leads in a term.
     ///
     /// # Errors
     /// When another one led in that term, be it an earlier one of the same node.
-    pub fn leads(&mut self, life: Life, term: u64) -> Result<bool, Breach> {
+    pub fn leads(&mut self, life: Life, term: u64) -> Found {
         let node = life.node;
         match self.by_term.insert(term, life) {
             Some(other) if other.node != node => {
@@ -38,8 +38,7 @@ impl Leaders {
                 let seen = format!("node {node} leads, and did before its process had ended");
                 Err((RULE, seen))
             }
-            Some(_) => Ok(false),
-            None => Ok(true),
+            _ => Ok(()),
         }
     }
 
@@ -59,9 +58,9 @@ mod tests {
     #[test]
     fn one_process_may_lead_in_a_term_and_say_so_again() {
         let mut leaders = Leaders::default();
-        assert_eq!(leaders.leads(FIRST, 5), Ok(true));
-        assert_eq!(leaders.leads(FIRST, 5), Ok(false));
-        assert_eq!(leaders.leads(Life { node: 1, life: 4 }, 6), Ok(true));
+        assert_eq!(leaders.leads(FIRST, 5), Ok(()));
+        assert_eq!(leaders.leads(FIRST, 5), Ok(()));
+        assert_eq!(leaders.leads(Life { node: 1, life: 4 }, 6), Ok(()));
         assert_eq!(leaders.terms(), 2);
     }
 
@@ -69,7 +68,7 @@ mod tests {
     fn two_leaders_in_a_term_are_found_also_where_both_are_one_node() {
         for (node, life) in [(1, 4), (0, 4)] {
             let mut leaders = Leaders::default();
-            assert_eq!(leaders.leads(FIRST, 5), Ok(true));
+            assert_eq!(leaders.leads(FIRST, 5), Ok(()));
             let (rule, _) = leaders.leads(Life { node, life }, 5).unwrap_err();
             assert_eq!(rule, RULE);
         }

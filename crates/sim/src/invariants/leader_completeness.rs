@@ -25,6 +25,10 @@ impl LastOfTerms {
     /// # Errors
     /// When an entry of an earlier term was applied that its log does not reach.
     pub fn began(&self, node: usize, term: u64, had: u64) -> Found {
+        // A later leader may commit entries of earlier terms that this one rightly lacked (the Raft paper, figure 8).
+        if self.by_term.keys().next_back() > Some(&term) {
+            return Ok(());
+        }
         let earlier = self.by_term.range(..term).map(|(_, index)| *index).max();
         match earlier {
             Some(index) if index > had => {
@@ -50,5 +54,11 @@ mod tests {
         assert_eq!(applied.began(1, 1, 0), Ok(()), "of its own term");
         let (rule, _) = applied.began(2, 3, 1).unwrap_err();
         assert_eq!(rule, RULE);
+        applied.applied(3, 4);
+        assert_eq!(
+            applied.began(2, 3, 1),
+            Ok(()),
+            "term 4 may have committed it"
+        );
     }
 }

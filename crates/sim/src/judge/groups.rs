@@ -207,11 +207,11 @@ impl Groups {
             .or_insert_with(|| Known::new(group))
     }
 
-    /// A process says that it leads a group in a term; whether that is news.
+    /// A process says that it leads a group in a term.
     ///
     /// # Errors
     /// When another one led in that term.
-    pub fn leads(&mut self, life: Life, group: u32, term: u64) -> Result<bool, Violation> {
+    pub fn leads(&mut self, life: Life, group: u32, term: u64) -> Result<(), Violation> {
         let leads = self.known(group).leaders.leads(life, term);
         leads.map_err(of(|| format!("group {group} in term {term}")))
     }

@@ -68,9 +68,9 @@ fn log_in(agent: &str) -> Command {
 fn two_leaders_in_a_term_are_found() {
     let mut groups = Groups::default();
     let [first, other] = [0, 1].map(|node| Life { node, life: 3 });
-    assert_eq!(groups.leads(first, 1, 5), Ok(true));
-    assert_eq!(groups.leads(first, 1, 5), Ok(false));
-    assert_eq!(groups.leads(other, 2, 5), Ok(true), "another group");
+    assert_eq!(groups.leads(first, 1, 5), Ok(()));
+    assert_eq!(groups.leads(first, 1, 5), Ok(()));
+    assert_eq!(groups.leads(other, 2, 5), Ok(()), "another group");
     let found = groups.leads(other, 1, 5).unwrap_err();
     assert_eq!(found.rule, "election safety");
     assert_eq!(groups.elections(), 2);

@@ -30,6 +30,8 @@ pub struct Witness {
     left: BTreeMap<u32, (u64, u64)>,
     /// How far each replica was at the last look.
     stood: BTreeMap<u32, Stands>,
+    /// The last term of each group for which its log was judged as that of a leader.
+    elected: BTreeMap<u32, u64>,
     /// Of each group whose entries here have begun behind one that the judge lacked.
     put_off: BTreeMap<u32, PutOff>,
     /// How often it has looked.
@@ -43,7 +45,9 @@ pub struct Witness {
 /// How far a replica is: while none of this changes, it has nothing new for the judge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stands {
-    /// The term in which it leads.
+    /// The term for which it was elected.
+    elected: Option<u64>,
+    /// The term in which it leads, confirmed by a quorum.
     leads: Option<u64>,
     last_log: u64,
     committed: u64,
@@ -53,9 +57,10 @@ struct Stands {
 }
 
 impl Stands {
-    fn of(look: &Look) -> Self {
+    fn of(look: &Look, node_id: u64) -> Self {
         let (standing, leadership) = (&look.standing, look.standing.leadership);
         Self {
+            elected: (leadership.leader == Some(node_id)).then_some(leadership.term),
             leads: leadership.is_self.then_some(leadership.term),
             last_log: standing.last_log,
             committed: standing.committed,
@@ -96,6 +101,7 @@ impl Witness {
             next: BTreeMap::new(),
             left: BTreeMap::new(),
             stood: BTreeMap::new(),
+            elected: BTreeMap::new(),
             put_off: BTreeMap::new(),
             looks: 0,
             compared: BTreeMap::new(),
@@ -110,7 +116,7 @@ impl Witness {
         let log = self.judge.replicas(|known| known.check_log(self.node));
         self.accuse(log);
         for look in inside.look() {
-            let (group, stands) = (look.group, Stands::of(&look));
+            let (group, stands) = (look.group, Stands::of(&look, inside.node_id()));
             if self.is_news(group, stands)
                 && let Some(status) = inside.status(group)
             {
@@ -147,8 +153,11 @@ impl Witness {
         (status, stands): (&GroupStatus, Stands),
     ) {
         let node = self.node;
+        if let Some(term) = stands.elected {
+            self.elected(inside, group, (term, status.last_log)).await;
+        }
         if let Some(term) = stands.leads {
-            self.leads(inside, group, (term, status.last_log)).await;
+            self.leads(group, term);
             self.quorum(group, term, status);
         }
         let is_written = inside.is_written(group, status.applied);
@@ -169,24 +178,30 @@ impl Witness {
         }
     }
 
-    /// Somebody leads: once in a term, and with everything that was applied before.
-    async fn leads(&self, inside: &Inside, group: u32, (term, last): (u64, u64)) {
-        let life = Life {
-            node: self.node,
-            life: self.life,
-        };
-        match self.judge.groups(|groups| groups.leads(life, group, term)) {
-            Ok(true) => {}
-            Ok(false) => return,
-            Err(violation) => return self.judge.accuse(violation),
+    /// Somebody was elected: with everything that was applied before. Once it is confirmed it has written over what it lacked.
+    async fn elected(&mut self, inside: &Inside, group: u32, (term, last): (u64, u64)) {
+        if self.elected.get(&group) == Some(&term) {
+            return;
         }
+        // What cannot be read now is looked at with the next news.
         let Some(had) = had_before(inside, group, (term, last)).await else {
             return;
         };
+        self.elected.insert(group, term);
         let complete = self
             .judge
             .groups(|groups| groups.began(self.node, group, (term, had)));
         self.judge.check(complete);
+    }
+
+    /// Somebody leads: one process in a term.
+    fn leads(&self, group: u32, term: u64) {
+        let life = Life {
+            node: self.node,
+            life: self.life,
+        };
+        let alone = self.judge.groups(|groups| groups.leads(life, group, term));
+        self.judge.check(alone);
     }
 
     /// What a leader calls committed, against the disks of the voters.
