@@ -37,8 +37,10 @@ const SENT_ON_MS: u64 = REQUEST_KEPT_MS + SETTLES_MS;
 /// Then every call that stores a message has ended within this: three attempts of 60 s each, or six of 15 s, with
 /// pauses between them.
 const ENDS_MS: u64 = 400_000;
-/// Then every node has read everything within this.
-const READS_MS: u64 = 1_200_000;
+/// Then every node has read everything within this, and [`READ_MS`] for each conversation.
+const READS_MS: u64 = 600_000;
+/// Conversations are read one after the other, each in two round trips, the longest of which take 260 ms.
+const READ_MS: u64 = 600;
 /// While nothing arrives at any host, time moves on by so many milliseconds at once: as much as in seeds with long ticks.
 const LEAP_MS: u64 = 5;
 /// The whole state of a cell is gone through so often, and at the end: each entry is judged by what it touches.
@@ -388,7 +390,9 @@ impl Run {
                     load::read_everything(env, shared, address, done).await;
                 });
         }
-        self.until(READS_MS, "every node reads every conversation", |_| {
+        let count = self.judge.promises(|known| known.conversations().len());
+        let within_ms = READS_MS + count as u64 * READ_MS;
+        self.until(within_ms, "every node reads every conversation", |_| {
             left.load(Ordering::Relaxed) == 0
         })
     }

@@ -23,6 +23,8 @@ pub struct Seen {
     pub applied: u64,
     /// The last entry of the log.
     pub last_log: u64,
+    /// Its disk is short of room: it may refuse every entry, and then none waits.
+    pub lacks_room: bool,
     /// Conversations whose customer is believed to be there, and is not.
     pub unattended: Vec<ConversationId>,
 }
@@ -50,6 +52,10 @@ impl Leavers {
                 since: Some(seen.since),
                 ..Self::default()
             };
+        }
+        if seen.lacks_room {
+            self.unattended.clear();
+            return Ok(());
         }
         if seen.applied < self.last_log {
             return Ok(());
@@ -82,6 +88,7 @@ mod tests {
             since,
             applied: index,
             last_log: index,
+            lacks_room: false,
             unattended: unattended.iter().map(|id| id.parse().unwrap()).collect(),
         }
     }
@@ -117,6 +124,23 @@ mod tests {
         for index in 200..220 {
             assert_eq!(leavers.look(&seen(2, index, &["c1-5"])), Ok(()));
         }
+    }
+
+    #[test]
+    fn a_leader_without_room_has_its_time_again_once_it_has_room() {
+        let mut leavers = settled();
+        let left = seen(1, 100, &["c1-5"]);
+        let full = Seen {
+            lacks_room: true,
+            ..left.clone()
+        };
+        for _ in 0..100 {
+            assert_eq!(leavers.look(&full), Ok(()));
+        }
+        for _ in 0..TOLD_AFTER {
+            assert_eq!(leavers.look(&left), Ok(()));
+        }
+        assert!(leavers.look(&left).is_err());
     }
 
     #[test]

@@ -128,6 +128,15 @@ impl Replicas {
         groups.try_for_each(|group| files_bounded::check_group(bounds, replica.held(group)))
     }
 
+    /// Whether the disk of a node is full, or is about to be.
+    pub fn lacks_room(&self, node: usize) -> bool {
+        let mut is_bounded = false;
+        if let Some(replica) = self.running.get(&node) {
+            (replica.disk).faults(|faults| is_bounded = faults.capacity_bytes.is_some());
+        }
+        is_bounded
+    }
+
     /// Whether the log of a node takes what it is given.
     ///
     /// # Errors

@@ -303,6 +303,7 @@ impl Witness {
             since,
             applied: status.applied,
             last_log: status.last_log,
+            lacks_room: self.judge.replicas(|known| known.lacks_room(self.node)),
             unattended,
         };
         if let Err((id, (rule, seen))) = leavers.look(&seen) {
