@@ -311,6 +311,25 @@ fn no_act_of_a_supervisor_or_an_operator_is_taken_without_words_for_why() {
 }
 
 #[test]
+fn a_pool_that_there_is_not_is_refused_at_the_edge_with_those_that_there_are() {
+    let moved = |pool: &str| {
+        staff::set_agent_group(&SetAgentGroupRequest {
+            agent: "ana".into(),
+            request_id: "r1".into(),
+            staff: "mia".into(),
+            reason: "a peak".into(),
+            pool: pool.into(),
+            ..SetAgentGroupRequest::default()
+        })
+    };
+    assert_eq!(moved("reserve"), Ok(()));
+    assert_eq!(
+        moved("spare").unwrap_err().message,
+        "pool is none of floor, reserve, back-office, outsourcer"
+    );
+}
+
+#[test]
 fn a_supervisor_sets_an_intent_and_passes_on_to_somebody() {
     use ErrorReason::FieldInvalid;
     let set = SetAgentIntentRequest {

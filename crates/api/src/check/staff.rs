@@ -4,7 +4,7 @@
 
 use domain::cell::command::GROUP_SKILLS_MAX;
 use domain::ids::{ConversationId, IdError};
-use domain::plan::LEVEL_MAX;
+use domain::plan::{LEVEL_MAX, Pool};
 use pb::api::v1::{
     AssignConversationRequest, EndConversationRequest, FloorServiceTransferConversationRequest,
     PauseQueueRequest, Refusal, ReleaseConversationRequest, RequeueConversationRequest,
@@ -84,7 +84,7 @@ pub fn set_agent_intent(request: &SetAgentIntentRequest) -> Result<(), Refusal> 
 pub fn set_agent_group(request: &SetAgentGroupRequest) -> Result<(), Refusal> {
     name("agent", &request.agent)?;
     name_or_empty("team", &request.team)?;
-    name_or_empty("pool", &request.pool)?;
+    pool(&request.pool)?;
     if request.skills.len() > GROUP_SKILLS_MAX {
         let problem = format!("has more than {GROUP_SKILLS_MAX} entries");
         return Err(field_invalid("skills", problem));
@@ -97,6 +97,17 @@ pub fn set_agent_group(request: &SetAgentGroupRequest) -> Result<(), Refusal> {
         }
     }
     act(&request.request_id, &request.staff, &request.reason)
+}
+
+/// The pool of a word; none where nothing is said.
+pub(crate) fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
+    match Pool::of_word(word) {
+        None if !word.is_empty() => {
+            let known = Pool::WORDS.map(|(word, _)| word).join(", ");
+            Err(field_invalid("pool", format!("is none of {known}")))
+        }
+        pool => Ok(pool),
+    }
 }
 
 /// Pauses a queue.

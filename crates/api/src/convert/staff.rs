@@ -7,7 +7,7 @@ use domain::cell::command::{
     SetIntent, Target, Transfer,
 };
 use domain::ids::{Body, StaffId};
-use domain::plan::{Level, Pool};
+use domain::plan::Level;
 use pb::api::v1::{
     AssignConversationRequest, FloorServiceTransferConversationRequest, PauseQueueRequest, Refusal,
     ReleaseConversationRequest, RequeueConversationRequest, ResumeQueueRequest,
@@ -89,13 +89,7 @@ pub fn set_agent_intent(request: SetAgentIntentRequest) -> Result<Command, Refus
 
 /// Puts an agent into another group.
 pub fn set_agent_group(request: SetAgentGroupRequest) -> Result<Command, Refusal> {
-    let pool = match request.pool.as_str() {
-        "" => None,
-        word => {
-            let pool = Pool::of_word(word);
-            Some(pool.ok_or_else(|| field_invalid("pool", "is none that the floor plan knows"))?)
-        }
-    };
+    let pool = check::staff::pool(&request.pool)?;
     let skills = request.skills.iter().map(|(skill, level)| {
         let level = u8::try_from(*level).map_err(|_| field_invalid("skills", "has no such level"));
         Ok((parsed("skills", skill)?, Level(level?)))
