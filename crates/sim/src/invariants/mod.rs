@@ -31,6 +31,7 @@
 //! | `floor_as_stored` | the floor is shown as it is stored |
 //! | `late_acts_fenced` | late acts of an earlier owner are fenced |
 //! | `one_home` | nobody is in two cells |
+//! | `claims_told` | a claim is kept until the other cell has settled it |
 //! | `ids_unique` | a node id goes with its disk |
 //! | `term_of_proposal` | a proposal enters the log in its own term |
 //! | `nothing_breaks` | nothing breaks |
@@ -40,6 +41,7 @@ pub mod acknowledged_present;
 pub mod answered_once;
 pub mod archives_hold;
 pub mod cell_time;
+pub mod claims_told;
 pub mod committed_immutable;
 pub mod committed_on_quorum;
 pub mod customer_known;

@@ -18,6 +18,7 @@ use store::{Chain, Record};
 
 use super::Violation;
 use crate::invariants::cell_time::{CellTime, Shown};
+use crate::invariants::claims_told::Unsettled;
 use crate::invariants::committed_immutable::{Applied, Entry};
 use crate::invariants::committed_on_quorum::{Committed, Said};
 use crate::invariants::election_safety::{Leaders, Life};
@@ -79,6 +80,7 @@ struct Known {
     states: States,
     clock: CellTime,
     floors: Floors,
+    unsettled: Unsettled,
 }
 
 impl Known {
@@ -100,7 +102,14 @@ impl Known {
             states: States::default(),
             clock: CellTime::default(),
             floors: Floors::default(),
+            unsettled: Unsettled::default(),
         }
+    }
+
+    /// Whether the state has every claim that no entry has settled.
+    fn keeps_claims(&self) -> Found {
+        let across = self.prover.state().map(|cell| cell.state().across());
+        (self.unsettled).check(|offer| across.is_some_and(|all| all.claim(offer).is_some()))
     }
 
     /// Remembers what the entries make up to here.
@@ -286,8 +295,9 @@ impl Groups {
             .take_hearing(record, made, &mut |_, _, applied| {
                 sound = nothing_breaks::check(&applied.events);
                 stored.extend(messages(&applied.events));
+                known.unsettled.applied(&applied.events);
             });
-        let shown = known.remember();
+        let shown = known.remember().and_then(|()| known.keeps_claims());
         self.messages.extend(stored);
         match taken {
             Ok(()) => sound.and(shown).map(|()| true).map_err(of(subject)),
