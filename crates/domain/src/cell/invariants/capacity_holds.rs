@@ -1,5 +1,8 @@
 //! No entry that takes units leaves an agent with more in use than there are; units are what the channel costs when
 //! they are taken, and stay until the agent is done.
+//!
+//! Capacity and cost are those of the agent's own cell, which is judged when it takes a slot. The conversation's cell may have
+//! an earlier or a later floor plan when it hears of that.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +23,10 @@ pub(super) struct CapacityHolds {
 
 impl Invariant for CapacityHolds {
     fn step(&self, before: &Whole<'_>, after: &Whole<'_>) -> Found {
-        after.work.iter().try_for_each(|(name, work)| {
+        let guests = &after.state.across.guests;
+        let is_guest = |name: &AgentId| guests.values().any(|guest| guest.agent == *name);
+        let mut ours = after.work.iter().filter(|(name, _)| !is_guest(name));
+        ours.try_for_each(|(name, work)| {
             let had = before.work.get(name).map_or(0, plain::units);
             check_capacity(after.state, name, (had, plain::units(work)))
         })
@@ -49,7 +55,8 @@ impl Invariant for CapacityHolds {
         let seen = known.seen(conversation.index);
         let taken = seen.map_or(&[][..], |seen| &seen.taken);
         check_units(at.state, *conversation, taken, phase)?;
-        if at.state.conversation(*conversation).is_some() {
+        let found = at.state.conversation(*conversation);
+        if found.is_some_and(|found| at.state.guest_of(found).is_none()) {
             phase.taken().for_each(|(agent, _)| self.note(known, agent));
         }
         Ok(())
@@ -89,10 +96,11 @@ fn check_units(state: &State, id: ConversationId, before: &[Taken], phase: &Phas
     };
     phase.taken().try_for_each(|(agent, units)| {
         let kept = before.iter().find(|(holder, ..)| holder == agent);
-        let due = kept.map_or_else(
-            || state.channel(&found.channel).cost,
-            |(_, _, units)| *units,
-        );
+        let due = match kept {
+            Some((_, _, kept)) => *kept,
+            None if state.guest_of(found).is_some() => return Ok(()),
+            None => state.channel(&found.channel).cost,
+        };
         if units == due {
             return Ok(());
         }

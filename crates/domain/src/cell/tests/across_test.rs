@@ -86,6 +86,41 @@ fn an_agent_of_the_own_cell_may_be_first_and_the_units_are_given_back() {
 }
 
 #[test]
+fn units_of_an_agent_of_another_cell_count_against_the_capacity_that_this_other_cell_knows() {
+    let mut pair = with_ana();
+    pair.active("ann");
+    let id = pair.east.open("bob");
+    pair.claim(id).unwrap();
+    let asked = pair.due().remove(0);
+    let answer = pair.deliver(asked).unwrap();
+    let mut lowered = plan();
+    lowered.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+    pair.east.adopt(2, lowered.clone());
+    pair.west.adopt(2, lowered);
+    pair.deliver(answer);
+    assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
+    assert_eq!(
+        pair.west.used("ana"),
+        50,
+        "a lowered capacity takes effect as work ends"
+    );
+    let third = pair.east.open("cat");
+    pair.claim(third).unwrap();
+    pair.talk();
+    assert_eq!(pair.east.offered_to(third), None);
+}
+
+#[test]
+fn units_of_an_agent_of_another_cell_are_what_the_channel_costs_there() {
+    let mut pair = with_ana();
+    let mut dearer = plan();
+    dearer.channels.get_mut(&channel("web")).unwrap().cost = 50;
+    pair.west.adopt(2, dearer);
+    pair.active("ann");
+    assert_eq!((pair.east.used("ana"), pair.west.used("ana")), (50, 50));
+}
+
+#[test]
 fn a_reservation_that_comes_after_its_settlement_takes_nothing() {
     let mut pair = with_ana();
     let id = pair.east.open("ann");
