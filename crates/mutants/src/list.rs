@@ -253,6 +253,9 @@ mutants! {
     /// A place that was settled stays taken.
     SettledSlotStays = "settled-slot-stays"
         breaks "nothing but a settle frees a place, and a settle does";
+    /// The cell of an agent who falls silent frees the places that other cells hold, without asking them.
+    SlotFreedBySilence = "slot-freed-by-silence"
+        breaks "a place that another cell holds is never freed by a timer";
     /// A claim that has ended still counts as held.
     EndedClaimHeld = "ended-claim-held"
         breaks "units of another cell's agent are taken exactly while the claim is held";

@@ -32,6 +32,7 @@
 //! | `late_acts_fenced` | late acts of an earlier owner are fenced |
 //! | `one_home` | nobody is in two cells |
 //! | `claims_told` | a claim is kept until the other cell has settled it |
+//! | `guests_covered` | units of another cell's agent are taken in that cell |
 //! | `ids_unique` | a node id goes with its disk |
 //! | `term_of_proposal` | a proposal enters the log in its own term |
 //! | `nothing_breaks` | nothing breaks |
@@ -50,11 +51,14 @@ pub mod facts;
 pub mod files_bounded;
 pub mod floor_as_stored;
 pub mod gives_up;
+pub mod guests_covered;
 pub mod ids_unique;
 pub mod late_acts_fenced;
 pub mod leader_completeness;
 pub mod leavers_known;
 pub mod log_matching;
+#[cfg(test)]
+mod made;
 pub mod no_gap;
 pub mod node_keeps;
 pub mod nothing_breaks;

@@ -38,53 +38,11 @@ pub fn check<'s>(cells: impl Iterator<Item = &'s State>) -> Result<(), (About, B
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use domain::cell::Cell;
-    use domain::cell::command::{Command, Entry, Intent, LogIn, Open};
-    use domain::ids::{CellId, CellTime, LogIndex, PlanVersion, RequestId};
-    use domain::plan::VersionedPlan;
+    use domain::cell::command::Command;
 
+    use super::super::made::{cell, log_in, open};
     use super::*;
-
-    fn open(customer: &str) -> Command {
-        Command::Open(Open::new(
-            RequestId::new("r-1").unwrap(),
-            "web-us".parse().unwrap(),
-            customer.parse().unwrap(),
-            "iad".parse().unwrap(),
-        ))
-    }
-
-    fn log_in(agent: &str) -> Command {
-        Command::LogIn(LogIn {
-            agent: agent.parse().unwrap(),
-            request_id: RequestId::new("r-1").unwrap(),
-            device: "desk".parse().unwrap(),
-            session: None,
-            intent: Intent::Ready,
-            site: "iad".parse().unwrap(),
-            seat: LogIndex(0),
-        })
-    }
-
-    fn cell(id: u32, commands: Vec<Command>) -> Cell {
-        let plan = VersionedPlan {
-            version: PlanVersion(1),
-            plan: Arc::new(wire::floor::parse(wire::floor::SAMPLE).unwrap()),
-        };
-        let mut cell = Cell::new(CellId(id));
-        let commands = [Command::AdoptPlan(plan)].into_iter().chain(commands);
-        for (command, index) in commands.zip(1..) {
-            let entry = Entry {
-                at: CellTime(0),
-                wall_ms: 0,
-                command,
-            };
-            cell.apply(LogIndex(index), &entry).reply.unwrap();
-        }
-        cell
-    }
 
     /// Who is found to be in two cells.
     fn judged(one: Vec<Command>, other: Vec<Command>) -> Option<String> {

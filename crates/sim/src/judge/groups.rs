@@ -23,6 +23,7 @@ use crate::invariants::committed_immutable::{Applied, Entry};
 use crate::invariants::committed_on_quorum::{Committed, Said};
 use crate::invariants::election_safety::{Leaders, Life};
 use crate::invariants::floor_as_stored::{self, Floor, Floors, OfAgent, OfQueue, Part};
+use crate::invariants::guests_covered::Uncovered;
 use crate::invariants::leader_completeness::LastOfTerms;
 use crate::invariants::log_matching::Chains;
 use crate::invariants::node_keeps::Kept;
@@ -50,6 +51,7 @@ pub struct Groups {
     kept: Kept,
     /// The last entry of each cell when it was last looked who is in two of them.
     swept: Applieds,
+    uncovered: Uncovered,
     /// The ids of messages that stand in a conversation.
     messages: BTreeSet<String>,
 }
@@ -496,8 +498,13 @@ impl Groups {
         if stand == self.swept {
             return Ok(());
         }
-        let cells = self.cells().map(|(_, cell)| cell.state());
-        one_home::check(cells)
+        let cells = self
+            .groups
+            .values()
+            .filter_map(|known| known.prover.state());
+        let states: Vec<&State> = cells.map(Cell::state).collect();
+        one_home::check(states.iter().copied())
+            .and_then(|()| self.uncovered.check(&states))
             .map_err(|(who, (rule, seen))| Violation::new(rule, who.to_string(), seen))?;
         self.swept = stand;
         Ok(())

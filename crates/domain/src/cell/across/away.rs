@@ -76,7 +76,8 @@ impl State {
         }
     }
 
-    fn slots_of(&self, name: &AgentId) -> impl Iterator<Item = OfferId> {
+    /// The slots that other cells hold of an agent.
+    pub(crate) fn slots_of(&self, name: &AgentId) -> impl Iterator<Item = OfferId> {
         let index = self.derived.agents.get(name);
         index.into_iter().flat_map(|index| &index.slots).copied()
     }

@@ -4,8 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use mutants::{Mutant, planted};
+
 use super::own::{awaits_customer, put_on_hold, take_up, units_beside};
 use super::{find, offer};
+use crate::cell::across::SlotEnd;
 use crate::cell::agent::Shift;
 use crate::cell::capacity::{Load, can_take};
 use crate::cell::command::{Lease, LeaseState, SetShift};
@@ -272,6 +275,12 @@ fn suspect(draft: &mut Draft<'_>, name: &AgentId, our_fault: bool) {
     set_lease(draft, name, LeaseState::Suspect, our_fault);
     rescind_offers(draft, &[name]);
     let_go(draft, name, LetGo::HeldForAWhile);
+    if planted(Mutant::SlotFreedBySilence) {
+        let (state, end) = (draft.state, SlotEnd::Released);
+        for offer in state.slots_of(name) {
+            draft.push(Event::SlotFreed { offer, end });
+        }
+    }
 }
 
 /// Out of reach: the policy of each conversation's queue holds from that queue's own time on, or from
