@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::api::place::Place as At;
-use client::api::{DrainRequest, GetStatusRequest, Place, RemoveNodeRequest, ResumeRequest};
+use client::api::{
+    DrainRequest, ErrorReason, GetStatusRequest, Place, RemoveNodeRequest, ResumeRequest,
+};
 use runtime::memory::MemoryDisk;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -63,10 +65,11 @@ impl Operator {
     }
 }
 
-/// Takes nodes out, each by its name and that of the one in its place; ends when all of them are out.
+/// Takes nodes out, each by its name and that of the one in its place; ends when all of them are out. Where that one cannot
+/// have the votes, since it has taken over those of another one already, the cluster is left to choose.
 pub async fn take_out(ctx: Ctx, lost: Vec<(String, String)>) {
-    for (node, successor) in &lost {
-        while !is_out(&ctx, node).await {
+    for (node, mut successor) in lost {
+        while !is_out(&ctx, &node).await {
             let request = RemoveNodeRequest {
                 request_id: ctx.client.request_id(),
                 node: node.clone(),
@@ -76,6 +79,9 @@ pub async fn take_out(ctx: Ctx, lost: Vec<(String, String)>) {
             let removing = ctx.calling("remove node", "", json!({ "node": node }));
             let removed = ctx.client.operator().remove_node(request).await;
             removing.told(removed.as_ref());
+            if removed.is_err_and(|refused| refused.reason == ErrorReason::FieldInvalid) {
+                successor.clear();
+            }
             ctx.pause().await;
         }
     }
