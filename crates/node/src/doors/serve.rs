@@ -205,6 +205,29 @@ fn is_of_node(request: &forward_call::Request) -> bool {
     )
 }
 
+/// Whether this node's archive of a cell is asked.
+fn is_of_archive(request: &forward_call::Request) -> bool {
+    use forward_call::Request;
+    matches!(
+        request,
+        Request::ArchiveHolds(_)
+            | Request::ArchiveGet(_)
+            | Request::ArchiveHeld(_)
+            | Request::ArchiveFind(_)
+            | Request::ArchiveReport(_)
+            | Request::ArchiveHashes(_)
+            | Request::ArchiveCopy(_)
+    )
+}
+
+/// Whether the answer to a call waits for this node's own disk, for as long as that takes.
+pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
+    let request = call.request.as_ref().filter(|_| call.onward_to == 0);
+    request.is_some_and(|request| {
+        is_of_archive(request) || matches!(request, forward_call::Request::Spool(_))
+    })
+}
+
 /// Resolves when the node is removed from the cluster.
 async fn removed(mut control: StateWatch, node: NodeId) {
     let removed = |parts: &ControlParts| {
@@ -234,15 +257,7 @@ impl Forwards {
                 let floor = floor.ok_or_else(|| refuse::not_leader(None))?;
                 return Ok(forward_answer::Response::FloorView(floor));
             }
-            Some(
-                request @ (forward_call::Request::ArchiveHolds(_)
-                | forward_call::Request::ArchiveGet(_)
-                | forward_call::Request::ArchiveHeld(_)
-                | forward_call::Request::ArchiveFind(_)
-                | forward_call::Request::ArchiveReport(_)
-                | forward_call::Request::ArchiveHashes(_)
-                | forward_call::Request::ArchiveCopy(_)),
-            ) => {
+            Some(request) if is_of_archive(request) => {
                 let archive = self.account.archive(call.group);
                 let archive = archive.ok_or_else(|| refuse::not_leader(None))?;
                 let answer = crate::archive::answer(&archive, request).await;

@@ -27,11 +27,14 @@ use tonic::Streaming;
 use super::credit::{Credit, Read, Room, WINDOW};
 use super::news::{News, Telling};
 use super::presence::{Mark, Place};
-use super::serve::Forwards;
+use super::serve::{Forwards, waits_for_disk};
 use crate::refuse;
 
 /// Unary calls of one connection under way; one more is refused.
 const CALLS_MAX: usize = 1_024;
+/// Those that wait for this node's disk are counted apart: they end when it answers, whatever their deadline, and one that hangs
+/// must leave room for all others.
+pub(super) const DISK_CALLS_MAX: usize = 1_024;
 /// Streams of one connection: those that one node serves to clients (20,000), rounded up. One more is
 /// refused.
 const STREAMS_MAX: usize = 32_768;
@@ -139,6 +142,7 @@ pub(super) struct Session {
     streams: Streams,
     telling: Arc<Telling>,
     calls: Arc<Semaphore>,
+    disk_calls: Arc<Semaphore>,
     edge: NodeId,
     /// What the edge takes of each stream.
     window: ForwardWindow,
@@ -158,6 +162,7 @@ impl Session {
             streams: Arc::default(),
             telling: Arc::default(),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
+            disk_calls: Arc::new(Semaphore::new(DISK_CALLS_MAX)),
             edge: edge.node,
             window,
             _mark: forwards.presence.connected(edge),
@@ -211,11 +216,12 @@ impl Session {
     }
 
     fn unary(&self, call: u64, unary: ForwardCall) -> Option<ForwardResponse> {
-        let Ok(permit) = self.calls.clone().try_acquire_owned() else {
-            return Some(failed(
-                call,
-                refuse::exhausted("forwarded calls", CALLS_MAX),
-            ));
+        let (room, what, max) = match waits_for_disk(&unary) {
+            true => (&self.disk_calls, "calls to the disk", DISK_CALLS_MAX),
+            false => (&self.calls, "forwarded calls", CALLS_MAX),
+        };
+        let Ok(permit) = room.clone().try_acquire_owned() else {
+            return Some(failed(call, refuse::exhausted(what, max)));
         };
         let (forwards, out, edge) = (self.forwards.clone(), self.out.clone(), self.edge);
         let answering = async move {
