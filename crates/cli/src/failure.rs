@@ -245,6 +245,9 @@ fn next_of_named(error: &CallError) -> Option<String> {
         ErrorReason::NoSuccessor if named("node").is_none() => {
             Some("antiphon status, for what is kept empty already".to_owned())
         }
+        ErrorReason::FieldInvalid if named("successor").is_some() => {
+            Some("antiphon node remove NODE, which lets the cluster choose".to_owned())
+        }
         // Its program lacks what was asked for.
         ErrorReason::ClusterDegraded => {
             let node = named("node")?;
@@ -409,6 +412,10 @@ mod tests {
         outdated.metadata.insert("node".into(), "fra-n1".into());
         let typed = next(outdated).unwrap();
         assert!(typed.starts_with("antiphon serve on fra-n1"), "{typed}");
+        let mut votes = error(ErrorReason::FieldInvalid, Kind::Refused);
+        votes.metadata.insert("successor".into(), "6".into());
+        let typed = next(votes).unwrap();
+        assert!(typed.starts_with("antiphon node remove"), "{typed}");
     }
 
     #[test]

@@ -256,7 +256,9 @@ pub enum ControlRefusal {
         residency: Residency,
     },
     /// The node that was named cannot take the votes over.
-    #[error("node {successor} cannot take over the votes of node {node}")]
+    #[error(
+        "node {successor} cannot take over the votes of node {node}: it is leaving, votes beside it already, or is at a site that is to have no further vote"
+    )]
     NotASuccessor {
         /// The node that is to go.
         node: NodeId,

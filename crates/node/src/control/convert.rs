@@ -206,7 +206,10 @@ fn values(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
         C::NobodyThere { site } | C::SiteWhole { site } => vec![("site", site.to_string())],
         C::PlanMisplaced { .. } => vec![("field", "residency".to_owned())],
         C::NobodyToLead { group } => vec![("group", group.clone())],
-        C::NotASuccessor { .. } => vec![("field", "successor".to_owned())],
+        C::NotASuccessor { successor, .. } => vec![
+            ("field", "successor".to_owned()),
+            ("successor", successor.to_string()),
+        ],
         C::TooManyNodes { limit } | C::TooManyCells { limit } => {
             vec![("limit", limit.to_string())]
         }
