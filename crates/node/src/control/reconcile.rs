@@ -175,13 +175,12 @@ impl Reconciler {
         let now = Instant::now();
         self.before.resting.retain(|_, until| *until > now);
         let status = self.group.status();
-        let mut resting: BTreeSet<u64> = self.before.resting.keys().copied().collect();
-        resting.extend(silent(&status));
         Seen {
             voters: status.voters.iter().copied().collect(),
             is_joint: status.is_joint,
             learners: status.learners.iter().copied().collect(),
-            resting,
+            resting: self.before.resting.keys().copied().collect(),
+            silent: silent(&status).collect(),
             founding: self.founding.is_some(),
             complete: self.complete().await,
             cell_voters: self.cell_voters().await,

@@ -25,6 +25,8 @@ pub(crate) struct Seen {
     pub(crate) learners: BTreeSet<u64>,
     /// Nodes that were tried in vain a moment ago: others come first.
     pub(crate) resting: BTreeSet<u64>,
+    /// Learners that have not answered of late or are far behind: they get no vote.
+    pub(crate) silent: BTreeSet<u64>,
     /// Whether this node founded the cluster and has not yet brought its first plan in.
     pub(crate) founding: bool,
     /// Cells whose members have all been heard by their leader.
@@ -125,8 +127,8 @@ fn voters(parts: &ControlParts, seen: &Seen) -> Option<Action> {
         return None;
     }
     let ready = |id: &u64| seen.voters.contains(id) || seen.learners.contains(id);
-    let resting = wanted.iter().any(|id| seen.resting.contains(id));
-    (!resting && wanted.iter().all(ready)).then_some(Action::SetVoters(wanted))
+    let waits = |id: &u64| seen.resting.contains(id) || seen.silent.contains(id);
+    (!wanted.iter().any(waits) && wanted.iter().all(ready)).then_some(Action::SetVoters(wanted))
 }
 
 /// Every site gets its own cell, at first those that vote, or all share one.

@@ -206,6 +206,11 @@ fn no_voter_is_made_of_a_node_that_does_not_answer() {
         ..seen(&[1], &[2, 3])
     };
     assert_eq!(cluster.next(&rested), None);
+    let silent = Seen {
+        silent: BTreeSet::from([3]),
+        ..seen(&[1], &[2, 3])
+    };
+    assert_eq!(cluster.next(&silent), None);
 }
 
 #[test]
@@ -255,7 +260,7 @@ fn second_voters_of_a_cell_are_recorded_once_they_vote() {
 }
 
 #[test]
-fn a_removed_node_leaves_the_group() {
+fn a_removed_node_leaves_the_group_though_it_does_not_answer() {
     let mut cluster = Cluster::of_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2");
@@ -264,10 +269,11 @@ fn a_removed_node_leaves_the_group() {
         by: StaffId::new("test").unwrap(),
         node: NodeId(4),
     }));
-    assert_eq!(
-        cluster.next(&seen(&[1, 2, 3], &[4])),
-        Some(Action::RemoveLearner(NodeId(4)))
-    );
+    let dead = Seen {
+        silent: BTreeSet::from([4]),
+        ..seen(&[1, 2, 3], &[4])
+    };
+    assert_eq!(cluster.next(&dead), Some(Action::RemoveLearner(NodeId(4))));
 }
 
 #[test]

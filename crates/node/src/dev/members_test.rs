@@ -32,10 +32,12 @@ pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String
     voters.map(|voter| voter.node.clone()).collect()
 }
 
-/// Whether the first node is out and the second one of its site has its votes.
+/// Whether the first node is out, of every group too, and the second one of its site has its votes.
 fn is_replaced(status: &GetStatusResponse) -> bool {
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
-    let out = status.nodes.iter().all(|node| node.node != "sha-n1");
+    let mut members = status.groups.iter().flat_map(|group| &group.members);
+    let out = status.nodes.iter().all(|node| node.node != "sha-n1")
+        && members.all(|member| wanted.contains(&member.node));
     let votes = |group| voters(status, group) == wanted;
     out && votes("control") && votes("main") && status.health() == Health::Ok
 }
