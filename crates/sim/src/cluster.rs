@@ -280,6 +280,16 @@ impl Cluster {
         })
     }
 
+    /// Whether no node that was taken out is a member of the control group any more, as far as this one knows.
+    pub fn has_forgotten_removed(&self, at: usize) -> bool {
+        self.inside(at).is_some_and(|inside| {
+            let control = inside.control();
+            let is_living = |id: &u64| control.living_nodes().any(|(node, _)| node.0 == *id);
+            let status = inside.status(CONTROL).unwrap_or_default();
+            status.voters.iter().chain(&status.learners).all(is_living)
+        })
+    }
+
     /// Whether each group has the voters that it is to have, and each of them all that any replica has applied: no group
     /// loses anything then with the disks of one site.
     pub fn is_whole(&self) -> bool {

@@ -295,7 +295,9 @@ impl Run {
             load::take_out(ctx, lost)
         });
         let replaced = |run: &Self| {
-            is_out.load(Ordering::Relaxed) && run.all().all(|at| run.cluster.holds_its_votes(at))
+            let cluster = &run.cluster;
+            let is_done = |at| cluster.holds_its_votes(at) && cluster.has_forgotten_removed(at);
+            is_out.load(Ordering::Relaxed) && run.all().all(is_done)
         };
         self.until(REPLACED_MS, "what is lost is replaced", replaced)
     }

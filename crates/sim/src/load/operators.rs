@@ -2,6 +2,7 @@
 //! Promise: an operator does one thing at a time; a node is out when no status names it any more.
 //! Not here: the floor plan (`planners`), the floor (`staff`), when there is something to do (`faults`).
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -65,25 +66,29 @@ impl Operator {
     }
 }
 
-/// Takes nodes out, each by its name and that of the one in its place; ends when all of them are out. Where that one cannot
-/// have the votes, since it has taken over those of another one already, the cluster is left to choose.
+/// Takes nodes out, each by its name and that of the one in its place; ends when all of them are out. None waits for another
+/// one, which may have been named to follow it and be lost too. Where the one in its place cannot have the votes, since it has
+/// taken over those of another one already, the cluster is left to choose.
 pub async fn take_out(ctx: Ctx, lost: Vec<(String, String)>) {
-    for (node, mut successor) in lost {
-        while !is_out(&ctx, &node).await {
-            let request = RemoveNodeRequest {
-                request_id: ctx.client.request_id(),
-                node: node.clone(),
-                successor: successor.clone(),
-                staff: ctx.name.clone(),
-            };
-            let removing = ctx.calling("remove node", "", json!({ "node": node }));
-            let removed = ctx.client.operator().remove_node(request).await;
-            removing.told(removed.as_ref());
-            if removed.is_err_and(|refused| refused.reason == ErrorReason::FieldInvalid) {
-                successor.clear();
-            }
-            ctx.pause().await;
+    let mut lost = VecDeque::from(lost);
+    while let Some((node, mut successor)) = lost.pop_front() {
+        if is_out(&ctx, &node).await {
+            continue;
         }
+        let request = RemoveNodeRequest {
+            request_id: ctx.client.request_id(),
+            node: node.clone(),
+            successor: successor.clone(),
+            staff: ctx.name.clone(),
+        };
+        let removing = ctx.calling("remove node", "", json!({ "node": node }));
+        let removed = ctx.client.operator().remove_node(request).await;
+        removing.told(removed.as_ref());
+        if removed.is_err_and(|refused| refused.reason == ErrorReason::FieldInvalid) {
+            successor.clear();
+        }
+        lost.push_back((node, successor));
+        ctx.pause().await;
     }
 }
 
