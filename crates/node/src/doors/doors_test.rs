@@ -29,7 +29,6 @@ use tonic::service::Routes;
 use super::link::Speaker;
 use super::presence::{Place, Presence};
 use super::serve::Forwards;
-use super::session::DISK_CALLS_MAX;
 use super::succession_test::Silent;
 use super::{Doors, DoorsParts};
 use crate::listener::{Bounds, Callers, Served, Server};
@@ -381,26 +380,6 @@ async fn a_call_waits_for_a_leader_until_its_deadline() {
         start.elapsed() > Duration::from_millis(1_900)
             && start.elapsed() <= Duration::from_millis(2_000)
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn calls_that_wait_for_a_disk_that_hangs_are_bounded_and_leave_room_for_all_others() {
-    let mut bench = Bench::new();
-    let doors = bench.node(1, "c", None).await;
-    let leader = bench.owner(true, None);
-    bench.node(2, "c", Some(leader)).await;
-    let within = Duration::from_secs(1);
-    let copy = || {
-        let request = forward_call::Request::Spool(SpooledMessage::default());
-        doors.ask_node(2, 0, request, within)
-    };
-    for _ in 0..DISK_CALLS_MAX {
-        assert_eq!(copy().await, None);
-    }
-    let start = Instant::now();
-    assert_eq!(copy().await, None);
-    assert!(start.elapsed() < within, "one more is refused");
-    doors.call(mark()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,6 +19,8 @@ mod session;
 #[cfg(test)]
 mod detour_test;
 #[cfg(test)]
+mod disk_test;
+#[cfg(test)]
 mod doors_test;
 #[cfg(test)]
 mod hop_test;
