@@ -1,13 +1,13 @@
-# Lint and breaking-change rules for the schemas under proto/; run by .ci/run.
+# Lint and breaking-change rules for the schemas in proto/. CI checks them in .ci/run.
 version: v2
 modules:
   - path: proto
 lint:
   use:
     - STANDARD
-    # The generated manual is made of these comments, so each element has one.
+    # The API reference is generated from the comments, so every element needs one.
     - COMMENTS
 breaking:
   use:
-    # Old and new nodes exchange and store these messages, in binary and as JSON.
+    # Nodes of different versions exchange and store these messages, as both binary and JSON.
     - WIRE_JSON

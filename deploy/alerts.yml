@@ -79,30 +79,30 @@ groups:
 
       # Whatever the reason: no leader, every replica halted, or the way between the sites.
       - alert: CellSilent
-        expr: max by (cell, other) (antiphon_cell_silent_seconds) > 0
+        expr: max by (cell, remote_cell) (antiphon_cell_unreachable_seconds) > 0
         for: 30s
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.other }} has not answered {{ $labels.cell }} for {{ $value | humanizeDuration }}: what its agents have there goes to others"
+          summary: "{{ $labels.remote_cell }} has not answered {{ $labels.cell }} for {{ $value | humanizeDuration }}: what its agents have there goes to others"
           runbook: "runbook.md#cell-silent"
 
       # Only the cell that holds a place gives it back, so that no agent ever has more than fits. A leader that has no majority, or
       # is cut off from the agents' cell, goes on leading: what counts is that it does not answer.
       - alert: SlotInDoubt
         expr: |
-          sum by (cell, holder) (antiphon_slots_held) > 0
-          and on (cell, holder)
-          label_replace(antiphon_cell_silent_seconds >= 120, "holder", "$1", "other", "(.+)")
+          sum by (cell, remote_cell) (antiphon_remote_reservations) > 0
+          and on (cell, remote_cell)
+          antiphon_cell_unreachable_seconds >= 120
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} places of agents of {{ $labels.cell }} are held by {{ $labels.holder }}, which does not answer"
+          summary: "{{ $value }} places of agents of {{ $labels.cell }} are held by {{ $labels.remote_cell }}, which does not answer"
           runbook: "runbook.md#slot-in-doubt"
 
       # A cell that gives customers away and the one that takes them both need a leader for a moment.
       - alert: RegionNotMoved
-        expr: max by (region, from, to) (antiphon_region_to_move) > 0
+        expr: max by (region, from, to) (antiphon_region_migration_pending) > 0
         for: 1m
         labels:
           severity: ticket
@@ -195,8 +195,8 @@ groups:
       # 80 % of what refuses new conversations: 10,000 of them, or 64 MiB. Half of it may rest before it is archived.
       - alert: ArchiveBehind
         expr: |
-          max by (cell) (antiphon_archive_waiting / 10000) > 0.8
-          or max by (cell) (antiphon_archive_waiting_bytes / (64 * 1024 * 1024)) > 0.8
+          max by (cell) (antiphon_archive_backlog / 10000) > 0.8
+          or max by (cell) (antiphon_archive_backlog_bytes / (64 * 1024 * 1024)) > 0.8
         for: 1m
         labels:
           severity: page

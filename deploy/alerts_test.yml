@@ -232,18 +232,18 @@ tests:
     input_series:
       - series: 'antiphon_raft_is_leader{group="fra-c1", instance="fra"}'
         values: "1x22"
-      - series: 'antiphon_cell_silent_seconds{cell="sha-c1", other="fra-c1", instance="sha"}'
+      - series: 'antiphon_cell_unreachable_seconds{cell="sha-c1", remote_cell="fra-c1", instance="sha"}'
         values: "_ _ 15+15x20"
-      - series: 'antiphon_slots_held{cell="sha-c1", holder="fra-c1", instance="sha"}'
+      - series: 'antiphon_remote_reservations{cell="sha-c1", remote_cell="fra-c1", instance="sha"}'
         values: "3x22"
-      - series: 'antiphon_slots_held{cell="sha-c1", holder="iad-c1", instance="sha"}'
+      - series: 'antiphon_remote_reservations{cell="sha-c1", remote_cell="iad-c1", instance="sha"}'
         values: "2x22"
     alert_rule_test:
       - { alertname: SlotInDoubt, eval_time: 2m, exp_alerts: [] }
       - alertname: SlotInDoubt
         eval_time: 3m
         exp_alerts:
-          - exp_labels: { severity: ticket, cell: sha-c1, holder: fra-c1 }
+          - exp_labels: { severity: ticket, cell: sha-c1, remote_cell: fra-c1 }
             exp_annotations:
               summary: "3 places of agents of sha-c1 are held by fra-c1, which does not answer"
               runbook: "runbook.md#slot-in-doubt"
@@ -253,14 +253,14 @@ tests:
     input_series:
       - series: 'antiphon_raft_is_leader{group="sha-c1", instance="sha"}'
         values: "1x10"
-      - series: 'antiphon_cell_silent_seconds{cell="fra-c1", other="sha-c1", instance="fra"}'
+      - series: 'antiphon_cell_unreachable_seconds{cell="fra-c1", remote_cell="sha-c1", instance="fra"}'
         values: "_ _ 15 30 45 60 75 90 _ _ _"
     alert_rule_test:
       - { alertname: CellSilent, eval_time: 45s, exp_alerts: [] }
       - alertname: CellSilent
         eval_time: 75s
         exp_alerts:
-          - exp_labels: { severity: ticket, cell: fra-c1, other: sha-c1 }
+          - exp_labels: { severity: ticket, cell: fra-c1, remote_cell: sha-c1 }
             exp_annotations:
               summary: "sha-c1 has not answered fra-c1 for 1m 0s: what its agents have there goes to others"
               runbook: "runbook.md#cell-silent"
@@ -268,9 +268,9 @@ tests:
   - name: a region that moves within seconds is none to tell, one that waits is
     interval: 15s
     input_series:
-      - series: 'antiphon_region_to_move{region="iad", from="main", to="iad-c1", instance="sha"}'
+      - series: 'antiphon_region_migration_pending{region="iad", from="main", to="iad-c1", instance="sha"}'
         values: "1 1 1 stale"
-      - series: 'antiphon_region_to_move{region="fra", from="main", to="fra-c1", instance="sha"}'
+      - series: 'antiphon_region_migration_pending{region="fra", from="main", to="fra-c1", instance="sha"}'
         values: "_ _ _ 1x10"
     alert_rule_test:
       - { alertname: RegionNotMoved, eval_time: 75s, exp_alerts: [] }
@@ -362,13 +362,13 @@ tests:
         values: "0x40"
       - series: 'antiphon_queue_agents{cell="sha", queue="account-de", state="ready", instance="sha"}'
         values: "0x40"
-      - series: 'antiphon_alarms_total{cell="fra", kind="offers_lapse", instance="fra"}'
+      - series: 'antiphon_alarms_total{cell="fra", kind="offers_expiring", instance="fra"}'
         values: "0x20 1x20"
     promql_expr_test:
       - expr: count by (alertname, queue, kind) (ALERTS{alertstate="firing", alertname=~"NoAgentOnline|CellAlarm"})
         eval_time: 8m
         exp_samples:
-          - { labels: '{alertname="CellAlarm", kind="offers_lapse"}', value: 1 }
+          - { labels: '{alertname="CellAlarm", kind="offers_expiring"}', value: 1 }
           - { labels: '{alertname="NoAgentOnline", queue="account-de"}', value: 1 }
 
   - name: little left on the disk, a log that failed, a replica that halted, leaders that change
@@ -402,13 +402,13 @@ tests:
   - name: ended conversations that do not leave, by their number in one cell and by their weight in another
     interval: 15s
     input_series:
-      - series: 'antiphon_archive_waiting{cell="main", instance="fra"}'
+      - series: 'antiphon_archive_backlog{cell="main", instance="fra"}'
         values: "7900x20 8100x20"
-      - series: 'antiphon_archive_waiting_bytes{cell="main", instance="fra"}'
+      - series: 'antiphon_archive_backlog_bytes{cell="main", instance="fra"}'
         values: "50000000x40"
-      - series: 'antiphon_archive_waiting{cell="other", instance="sha"}'
+      - series: 'antiphon_archive_backlog{cell="other", instance="sha"}'
         values: "900x40"
-      - series: 'antiphon_archive_waiting_bytes{cell="other", instance="sha"}'
+      - series: 'antiphon_archive_backlog_bytes{cell="other", instance="sha"}'
         values: "50000000x20 60000000x20"
     alert_rule_test:
       - { alertname: ArchiveBehind, eval_time: 5m, exp_alerts: [] }

@@ -1,6 +1,7 @@
-//! Drain: a node that is asked to end, under load.
-//! Promise: it exits 0 within 10 s; each stream is told where it stands and where to go on.
-//! Not here: nodes that are killed (`replay`).
+//! Tests graceful shutdown of a node under load.
+//!
+//! The node must exit with status 0 within 10 s, and each stream must receive its cursor and the
+//! endpoints to resume at. `replay` covers killed nodes.
 
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use crate::support::raw::{self, Attached};
 use crate::support::{PATIENCE, TestCluster, people};
 
 const SLOW: [&str; 4] = ["--speed", "16", "--concurrency", "20"];
-/// The promise of SIGTERM.
+/// The guaranteed maximum time from SIGTERM to exit.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_under_load_exits_0_in_time_and_streams_go_on_elsewhere() -> anyhow::Result<()> {
+async fn sigterm_under_load_exits_cleanly_and_streams_resume_elsewhere() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let leader = cluster.leader(PATIENCE).await?;
     let client = cluster.client_at((leader + 1) % 3)?;
@@ -28,10 +29,10 @@ async fn sigterm_under_load_exits_0_in_time_and_streams_go_on_elsewhere() -> any
     assert_eq!(status?.code(), Some(0));
     let ended = ended?;
     assert_eq!(ended.reason(), ErrorReason::NodeDraining, "{ended:?}");
-    assert!(ended.cursor > 0, "the stream was told no cursor");
+    assert!(ended.cursor > 0, "the stream received no resume cursor");
     assert!(
         !ended.endpoints.is_empty(),
-        "the stream was told no endpoint"
+        "the stream received no alternative endpoint"
     );
 
     let channel = raw::connect(&ended.endpoints[0].address).await?;

@@ -1,7 +1,8 @@
-//! Frozen: processes that hang and come back, with everything that they believed when they stopped.
-//! Promise: nothing is acknowledged without a majority; what was acknowledged is there, once, in the same
-//! order at every node; whoever slept through an election is not believed.
-//! Not here: processes that die (`replay`).
+//! Tests nodes that are paused with SIGSTOP and later resume with stale state.
+//!
+//! Nothing is acknowledged without a quorum. Every acknowledged message is stored exactly once, in
+//! the same order on every node. A former leader that missed an election cannot commit anything.
+//! `replay` covers killed nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +17,12 @@ use crate::cluster::Setup;
 use crate::support::raw::{self, Attached, begin};
 use crate::support::{PATIENCE, TestCluster, data, people, until, within};
 
-/// Customers that write while the leader hangs.
+/// Number of customers that send messages while the leader is paused.
 const CUSTOMERS: usize = 4;
-/// Messages of each that are stored before, and again after.
+/// Number of messages that each customer must have acknowledged in each phase of the test.
 const STORED_MIN: usize = 5;
 
-/// Without bounds on how fast a customer may write.
+/// Starts a cluster with the test routing configuration, which has no customer rate limit.
 async fn small_floor() -> anyhow::Result<TestCluster> {
     let setup = Setup {
         floor: Some(data("floor.toml")),
@@ -37,14 +38,14 @@ fn said(id: &str, request_id: &str) -> api::SendRequest {
     }
 }
 
-/// A customer's stream at one node, welcomed.
+/// Opens a customer stream on one node and reads the welcome.
 async fn attached(cluster: &TestCluster, at: usize, id: &str) -> anyhow::Result<Attached> {
     let channel = raw::connect(&cluster.nodes[at].api).await?;
     let mut attached = Attached::open(channel, begin(id, 0, false)).await?;
     let first = attached.next().await?;
     ensure!(
         matches!(first, Some(attach_response::Response::Welcome(_))),
-        "it began with {first:?}"
+        "expected a welcome, got {first:?}"
     );
     Ok(attached)
 }
@@ -52,16 +53,16 @@ async fn attached(cluster: &TestCluster, at: usize, id: &str) -> anyhow::Result<
 async fn send(stream: &Attached, message: api::SendRequest) -> anyhow::Result<()> {
     let request = Some(attach_request::Request::Send(message));
     let sending = stream.up.send(api::AttachRequest { request });
-    within("room on a stream", sending).await??;
+    within("capacity on the request stream", sending).await??;
     Ok(())
 }
 
-/// Reads on until a message of the stream is stored; its place.
-async fn stored(stream: &mut Attached) -> anyhow::Result<u64> {
+/// Reads the stream until a message is acknowledged, and returns its sequence number.
+async fn next_ack(stream: &mut Attached) -> anyhow::Result<u64> {
     loop {
         match stream.next().await?.context("the stream ended")? {
             attach_response::Response::Sent(sent) => return Ok(sent.sequence),
-            attach_response::Response::Ended(ended) => anyhow::bail!("it ended: {ended:?}"),
+            attach_response::Response::Ended(ended) => anyhow::bail!("the server ended the stream: {ended:?}"),
             _ => {}
         }
     }
@@ -74,7 +75,8 @@ fn text_of(item: &api::Item) -> Option<&str> {
     }
 }
 
-/// The texts with their places, the same at every node. Each stands there once.
+/// Returns the sequence number of each message text in a conversation. Asserts that all nodes agree
+/// and that no text appears twice.
 async fn transcript(cluster: &TestCluster, id: &str) -> anyhow::Result<BTreeMap<String, u64>> {
     let mut seen: Option<Vec<api::Item>> = None;
     for at in 0..cluster.nodes.len() {
@@ -89,13 +91,13 @@ async fn transcript(cluster: &TestCluster, id: &str) -> anyhow::Result<BTreeMap<
     for item in seen.iter().flatten() {
         if let Some(text) = text_of(item) {
             let twice = texts.insert(text.to_owned(), item.sequence);
-            assert_eq!(twice, None, "{text} stands twice in {id}");
+            assert_eq!(twice, None, "{text} appears twice in {id}");
         }
     }
     Ok(texts)
 }
 
-/// The reasons that a leader without its quorum may give.
+/// Returns true if a leader that has lost its quorum may return this reason.
 fn is_no_quorum(reason: ErrorReason) -> bool {
     matches!(
         reason,
@@ -103,7 +105,8 @@ fn is_no_quorum(reason: ErrorReason) -> bool {
     )
 }
 
-/// Reads a stream whose quorum is gone to its end: first interrupted, nothing stored, nothing shown.
+/// Reads a stream that has lost its quorum to the end. Asserts that it reports an interruption
+/// first, and never acknowledges or delivers the pending message.
 async fn ends_without_a_word_too_many(stream: &mut Attached) -> anyhow::Result<()> {
     use attach_response::Response;
     let mut interrupted = false;
@@ -111,7 +114,7 @@ async fn ends_without_a_word_too_many(stream: &mut Attached) -> anyhow::Result<(
         match stream
             .next()
             .await?
-            .context("it broke off without a word")?
+            .context("the stream closed without an end message")?
         {
             Response::Interrupted(_) => interrupted = true,
             Response::Refused(refused) => {
@@ -120,19 +123,19 @@ async fn ends_without_a_word_too_many(stream: &mut Attached) -> anyhow::Result<(
             }
             Response::Ended(ended) => {
                 assert!(is_no_quorum(ended.reason()), "{ended:?}");
-                assert!(interrupted, "it ended without a warning");
+                assert!(interrupted, "the stream ended without first reporting an interruption");
                 assert!(!ended.endpoints.is_empty() && ended.cursor > 0, "{ended:?}");
                 return Ok(());
             }
             Response::Summary(_) | Response::Marker(_) => {}
             Response::Item(item) if text_of(&item) != Some("under-way") => {}
-            wrong => panic!("without a quorum it said {wrong:?}"),
+            wrong => panic!("unexpected response without a quorum: {wrong:?}"),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_followers_hang_acknowledges_nothing_until_they_are_back()
+async fn leader_acknowledges_nothing_while_followers_are_paused()
 -> anyhow::Result<()> {
     let cluster = small_floor().await?;
     let leader = cluster.leader(PATIENCE).await?;
@@ -141,14 +144,14 @@ async fn a_leader_whose_followers_hang_acknowledges_nothing_until_they_are_back(
     let id = people::open(&client, "patient", "Guten Tag").await?;
     let mut stream = attached(&cluster, leader, &id).await?;
     send(&stream, said(&id, "before")).await?;
-    let before = stored(&mut stream).await?;
+    let before = next_ack(&mut stream).await?;
 
     for at in followers {
         cluster.freeze(at).await?;
     }
     send(&stream, said(&id, "under-way")).await?;
     ends_without_a_word_too_many(&mut stream).await?;
-    // Its client asks again until its own budget is over, and hears no other word.
+    // The client retries until its budget runs out and only ever gets a no-quorum error.
     let alone = cluster.client(&[leader])?;
     let refused = people::refusal(alone.customer().send(said(&id, "later")).await);
     assert!(is_no_quorum(refused.reason), "{refused:?}");
@@ -160,7 +163,7 @@ async fn a_leader_whose_followers_hang_acknowledges_nothing_until_they_are_back(
     for text in ["under-way", "later"] {
         let first = client.customer().send(said(&id, text)).await?.sequence;
         let again = client.customer().send(said(&id, text)).await?.sequence;
-        assert_eq!(first, again, "{text} has one answer");
+        assert_eq!(first, again, "a retry of {text} must return the same sequence number");
         places.insert(text.to_owned(), first);
     }
     cluster.healthy(PATIENCE).await?;
@@ -170,10 +173,10 @@ async fn a_leader_whose_followers_hang_acknowledges_nothing_until_they_are_back(
     Ok(())
 }
 
-/// What a customer was told to be stored: texts and their places.
+/// A customer's acknowledged message texts and their sequence numbers.
 type Stored = BTreeMap<String, u64>;
 
-/// Writes one message after the other until the test has seen enough; tells what is stored.
+/// Sends messages one at a time until `stop` is set, and publishes each acknowledgment to `acked`.
 async fn write(
     mut conversation: Conversation,
     enough: watch::Receiver<bool>,
@@ -202,7 +205,7 @@ async fn write(
     }
 }
 
-/// Customers that write at a node that may hang.
+/// Customers that continuously send messages through a node that may be paused.
 struct Writers {
     ids: Vec<String>,
     stored: Vec<Arc<watch::Sender<Stored>>>,
@@ -213,7 +216,7 @@ struct Writers {
 impl Writers {
     #[allow(
         clippy::disallowed_methods,
-        reason = "the test is several clients, not a part of a node"
+        reason = "these tasks simulate clients and are not part of a node"
     )]
     async fn begin(client: &Client) -> anyhow::Result<Self> {
         let mut writers = Self {
@@ -236,11 +239,11 @@ impl Writers {
         Ok(writers)
     }
 
-    /// Waits until each customer has so many more messages stored than now.
+    /// Waits until every customer has `MIN_NEW_ACKS` more acknowledged messages.
     async fn go_on(&self) -> anyhow::Result<()> {
         let count = |told: &Arc<watch::Sender<Stored>>| told.borrow().len();
         let before: Vec<usize> = self.stored.iter().map(count).collect();
-        until("every customer's messages are stored", || async {
+        until("new acknowledgments for every customer", || async {
             let now = self.stored.iter().map(count);
             now.zip(&before)
                 .all(|(now, before)| now >= before + STORED_MIN)
@@ -248,10 +251,10 @@ impl Writers {
         .await
     }
 
-    /// Ends them; each conversation with what its customer was told.
+    /// Stops the writers and returns each conversation's ID with its acknowledged messages.
     async fn end(mut self) -> anyhow::Result<Vec<(String, Stored)>> {
         self.enough.send_replace(true);
-        while let Some(ended) = within("the end of a customer", self.tasks.join_next()).await? {
+        while let Some(ended) = within("a writer task to finish", self.tasks.join_next()).await? {
             ended??;
         }
         let stored = self.stored.iter().map(|told| told.borrow().clone());
@@ -259,17 +262,17 @@ impl Writers {
     }
 }
 
-/// Reads a stream of a leader that slept to its end; it must not have stored anything.
+/// Reads a former leader's stream to the end. Fails if it acknowledges a message.
 async fn nothing_is_stored(stream: &mut Attached) -> anyhow::Result<()> {
     use attach_response::Response;
     loop {
-        let message = within("the end of a late stream", stream.down.message()).await?;
-        // A connection that was cut is an end as well.
+        let message = within("the end of the former leader's stream", stream.down.message()).await?;
+        // A dropped connection also ends the stream.
         let Ok(Some(message)) = message else {
             return Ok(());
         };
         match message.response {
-            Some(Response::Sent(sent)) => anyhow::bail!("it stored too late: {sent:?}"),
+            Some(Response::Sent(sent)) => anyhow::bail!("the former leader acknowledged a message: {sent:?}"),
             Some(Response::Ended(ended)) => {
                 assert!(is_no_quorum(ended.reason()), "{ended:?}");
                 return Ok(());
@@ -284,7 +287,7 @@ async fn nothing_is_stored(stream: &mut Attached) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_hangs_is_succeeded_and_says_nothing_true_when_it_wakes() -> anyhow::Result<()>
+async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyhow::Result<()>
 {
     let cluster = small_floor().await?;
     let old = cluster.leader(PATIENCE).await?;
@@ -303,18 +306,18 @@ async fn a_leader_that_hangs_is_succeeded_and_says_nothing_true_when_it_wakes() 
     cluster.healthy(PATIENCE).await?;
     let status = cluster.status(old).await?;
     let cell = status.groups.iter().find(|group| group.group != "control");
-    let leader = cell.context("the cell is not shown")?.leader.clone();
-    assert_ne!(leader, cluster.nodes[old].name, "it has stepped down");
+    let leader = cell.context("the status has no cell")?.leader.clone();
+    assert_ne!(leader, cluster.nodes[old].name, "the former leader must have stepped down");
 
     for (id, stored) in writers.end().await? {
         let mut read = transcript(&cluster, &id).await?;
         read.retain(|text, _| text.starts_with("message "));
-        assert_eq!(read, stored, "{id}: stored is what was acknowledged");
+        assert_eq!(read, stored, "{id}: the stored messages must match the acknowledged ones");
         let numbers: Vec<u64> = (0..read.len())
             .filter_map(|number| read.get(&format!("message {number}")).copied())
             .collect();
-        assert_eq!(numbers.len(), read.len(), "none is missing");
-        assert!(numbers.is_sorted(), "{id}: as they were written");
+        assert_eq!(numbers.len(), read.len(), "no message may be missing");
+        assert!(numbers.is_sorted(), "{id}: messages must be in send order");
     }
     let read = transcript(&cluster, &late_id).await?;
     assert!(!read.contains_key("too-late"), "{read:?}");

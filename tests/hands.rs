@@ -1,6 +1,8 @@
-//! An operator's hands on running nodes: their log, their configuration, a support bundle of them.
-//! Promise: what is changed is changed at the node that is named, and nothing said or secret is shown.
-//! Not here: plans and exit codes (`operate`), which keys there are (`node`).
+//! Tests administration of running nodes: log levels, configuration reloads and support bundles.
+//!
+//! A change applies only to the named node, and no output contains customer text or secrets.
+//! `operate` covers the routing configuration and exit codes. The `server` crate tests the
+//! individual configuration keys.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +11,13 @@ use client::api;
 
 use crate::support::{Ended, TestCluster, folder, run, until};
 
-/// What a customer says in these tests and must stay in the conversation.
+/// Customer text that must not appear anywhere outside the conversation.
 const SAID: &str = "canary-said-4711";
-/// What a file of secrets holds.
+/// A secret that must not appear in any output.
 const SECRET: &str = "canary-secret-4712";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nodes_log_level_is_changed_through_any_node_and_falls_back_by_itself()
+async fn log_level_is_set_through_any_node_and_expires()
 -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses()[0].clone();
@@ -32,11 +34,11 @@ async fn a_nodes_log_level_is_changed_through_any_node_and_falls_back_by_itself(
 
     let first = level(&["debug", "--node", "sha-n1", "--for", "2s"]).await?;
     ensure!(told(&first)? == of("sha-n1", "debug"), "{first:?}");
-    // Something to log: the node says of each call how it ended.
+    // Generate log output: the node logs the outcome of each call.
     run(&["status", "--addr", &cluster.addresses()[1]]).await?;
-    // The node at the address is another one.
+    // The node at `--addr` is a different one, so its level is unchanged.
     ensure!(told(&level(&[]).await?)? == of("fra-n1", "warn"));
-    until("the configured filter", || async {
+    until("the log filter to revert", || async {
         let now = level(&["--node", "sha-n1"]).await;
         now.and_then(|now| told(&now))
             .is_ok_and(|now| now == of("sha-n1", "warn"))
@@ -44,7 +46,7 @@ async fn a_nodes_log_level_is_changed_through_any_node_and_falls_back_by_itself(
     .await?;
     ensure!(
         cluster.said(1).contains("\"level\":\"DEBUG\""),
-        "nothing was let through"
+        "no debug line was logged"
     );
 
     let here = level(&["info,raft=debug"]).await?;
@@ -57,7 +59,7 @@ async fn a_nodes_log_level_is_changed_through_any_node_and_falls_back_by_itself(
     ensure!(
         wrong
             .stderr
-            .contains("`debgu` is no level; did you mean debug?"),
+            .contains("`debgu` is not a valid level; did you mean debug?"),
         "{wrong:?}"
     );
     ensure!(
@@ -83,7 +85,7 @@ async fn a_nodes_log_level_is_changed_through_any_node_and_falls_back_by_itself(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_node_takes_over_what_it_can_and_nothing_of_a_faulty_file() -> anyhow::Result<()>
+async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<()>
 {
     let cluster = TestCluster::start().await?;
     let (addr, file) = (cluster.addresses()[1].clone(), &cluster.nodes[1].config);
@@ -91,28 +93,28 @@ async fn a_running_node_takes_over_what_it_can_and_nothing_of_a_faulty_file() ->
     let at_level = |level: &str| before.replace("level = \"warn", &format!("level = \"{level}"));
     let reload = async || run(&["config", "reload", "--addr", &addr]).await;
 
-    // Through the API: a live key and one that waits.
+    // Reload through the API, with one live key and one that needs a restart.
     std::fs::write(
         file,
         format!("{}\n[limits]\nlog_segment_mib = 32\n", at_level("debug")),
     )?;
     let first = reload().await?;
     ensure!(first.code == Some(0), "{first:?}");
-    let told = "taken over: log.level \"warn\" -> \"debug\"\n";
-    ensure!(first.stdout.contains(told), "{first:?}");
+    let line = "reloaded: log.level \"warn\" -> \"debug\"\n";
+    ensure!(first.stdout.contains(line), "{first:?}");
     ensure!(
         first
             .stdout
-            .contains("needs a restart: limits.log_segment_mib 64 -> 32\n"),
+            .contains("requires restart: limits.log_segment_mib 64 -> 32\n"),
         "{first:?}"
     );
     let level = run(&["log", "level", "--addr", &addr]).await?;
     ensure!(level.stdout == "debug\n", "{level:?}");
 
-    // By signal: a fault changes nothing and is said.
+    // Reload by SIGHUP: an invalid file changes nothing, and the error is logged.
     std::fs::write(file, at_level("trace\"\nlevle = \"x"))?;
     cluster.hang_up(1).await?;
-    until("the fault in the log", || async {
+    until("the configuration error in the log", || async {
         cluster.said(1).contains("unknown key levle in [log]")
     })
     .await?;
@@ -126,7 +128,7 @@ async fn a_running_node_takes_over_what_it_can_and_nothing_of_a_faulty_file() ->
     let level = run(&["log", "level", "--addr", &addr]).await?;
     ensure!(level.stdout == "debug\n", "{level:?}");
 
-    // By signal: what is sound is taken over; the limit is one connection, which this client holds.
+    // Reload by SIGHUP: a valid file is applied. It allows one connection, which this client takes.
     std::fs::write(
         file,
         format!("{}\n[limits]\nconnections = 1\n", at_level("info")),
@@ -137,7 +139,7 @@ async fn a_running_node_takes_over_what_it_can_and_nothing_of_a_faulty_file() ->
     })
     .await?;
     let client = cluster.client(&[1])?;
-    until("a client that holds the one connection", || async {
+    until("a client to take the only connection", || async {
         let status = client.operator().get_status(Default::default()).await;
         status.is_ok()
     })
@@ -151,7 +153,7 @@ async fn a_running_node_takes_over_what_it_can_and_nothing_of_a_faulty_file() ->
     Ok(())
 }
 
-/// Every file of a bundle with its content.
+/// Returns the contents of every file in a support bundle, by path.
 fn unpacked(file: &std::path::Path) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
     use std::io::Read as _;
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(file)?));
@@ -166,7 +168,7 @@ fn unpacked(file: &std::path::Path) -> anyhow::Result<BTreeMap<String, Vec<u8>>>
     Ok(files)
 }
 
-/// A conversation in which the canary was said twice.
+/// Opens a conversation that contains the canary text twice, and returns its ID.
 async fn said(cluster: &TestCluster) -> anyhow::Result<String> {
     let customer = cluster.client_at(1)?.customer();
     let open = api::OpenRequest {
@@ -185,13 +187,13 @@ async fn said(cluster: &TestCluster) -> anyhow::Result<String> {
     Ok(conversation_id)
 }
 
-/// Asserts that a bundle has all its files and that no canary is in any of them.
+/// Asserts that a support bundle has all expected files and that none of them contains a canary.
 fn is_whole_and_silent(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     for name in [
         "meta.json",
         "status.json",
-        "floor.toml",
-        "floor-history.json",
+        "routing.toml",
+        "routing-history.json",
         "SHA256SUMS",
         "nodes/fra-n1/node.json",
         "nodes/fra-n1/config.json",
@@ -201,17 +203,17 @@ fn is_whole_and_silent(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> 
         "nodes/sha-n1/log.txt",
         "nodes/sha-n1/metrics.txt",
     ] {
-        let content = files.get(&format!("antiphon-report/{name}"));
+        let content = files.get(&format!("antiphon-support/{name}"));
         ensure!(
             content.is_some_and(|content| !content.is_empty()),
-            "{name} is not there"
+            "{name} is missing or empty"
         );
     }
-    let log = String::from_utf8_lossy(&files["antiphon-report/nodes/fra-n1/log.txt"]);
-    ensure!(log.contains("the log's filter is set by hand"), "{log}");
-    ensure!(log.contains("telemetry.otlp: holds a name"), "{log}");
+    let log = String::from_utf8_lossy(&files["antiphon-support/nodes/fra-n1/log.txt"]);
+    ensure!(log.contains("overriding the log filter"), "{log}");
+    ensure!(log.contains("telemetry.otlp: must not contain a user name"), "{log}");
     let config: serde_json::Value =
-        serde_json::from_slice(&files["antiphon-report/nodes/sha-n1/config.json"])?;
+        serde_json::from_slice(&files["antiphon-support/nodes/sha-n1/config.json"])?;
     ensure!(config["site.name"]["value"] == "\"sha\"", "{config}");
     for (name, content) in files {
         for canary in [SAID, SECRET] {
@@ -225,17 +227,17 @@ fn is_whole_and_silent(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_support_bundle_shows_the_cluster_and_nothing_that_was_said_or_is_secret()
+async fn support_bundle_excludes_customer_text_and_secrets()
 -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
-    // The most that a log can say, while something is said.
+    // Use the most verbose log level while the customer writes.
     for node in ["fra-n1", "sha-n1", "iad-n1"] {
         let words = ["log", "level", "trace", "--node", node, "--addr", &addr];
         ensure!(run(&words).await?.code == Some(0));
     }
     let conversation = said(&cluster).await?;
-    // A secret where somebody could think that it belongs: the address is refused, and shown to nobody.
+    // Put a secret where a user might plausibly put one. The URL is rejected and never displayed.
     let mut settings = std::fs::read_to_string(&cluster.nodes[0].config)?;
     settings.push_str(&format!(
         "\n[telemetry]\notlp = \"http://me:{SECRET}@127.0.0.1:4317\"\n"
@@ -245,7 +247,7 @@ async fn a_support_bundle_shows_the_cluster_and_nothing_that_was_said_or_is_secr
     let refused = run(&reload).await?;
     ensure!(refused.code == Some(5), "{refused:?}");
     ensure!(
-        refused.stderr.contains("telemetry.otlp: holds a name"),
+        refused.stderr.contains("telemetry.otlp: must not contain a user name"),
         "{refused:?}"
     );
     ensure!(!format!("{refused:?}").contains(SECRET), "{refused:?}");
@@ -254,7 +256,7 @@ async fn a_support_bundle_shows_the_cluster_and_nothing_that_was_said_or_is_secr
     let dir = folder()?;
     let file = dir.path().join("report.tar.gz");
     let path = file.to_str().context("a path")?;
-    let saved = run(&["report", "save", path, "--addr", &addr]).await?;
+    let saved = run(&["support-bundle", path, "--addr", &addr]).await?;
     ensure!(saved.code == Some(3), "a node is missing: {saved:?}");
     ensure!(saved.stdout.trim() == path, "{saved:?}");
     ensure!(
@@ -265,11 +267,12 @@ async fn a_support_bundle_shows_the_cluster_and_nothing_that_was_said_or_is_secr
     );
 
     is_whole_and_silent(&unpacked(&file)?)?;
-    // The canary sings where it may: the transcript has it, so that the search above could find it.
+    // Positive control: the transcript contains the canary, so the search above could have found
+    // it.
     let shown = run(&["conversation", "show", &conversation, "--addr", &addr]).await?;
     ensure!(shown.stdout.contains(SAID), "{shown:?}");
 
-    let again = run(&["report", "save", path, "--addr", &addr]).await?;
+    let again = run(&["support-bundle", path, "--addr", &addr]).await?;
     ensure!(again.code == Some(5), "{again:?}");
     ensure!(
         again.stderr.contains("reason: FILE_EXISTS\ntry: "),

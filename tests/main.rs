@@ -1,11 +1,12 @@
-//! Black-box tests: three real processes of `antiphon` on loopback, asked through the public API alone.
-//! Promise: no test waits for time to pass; each waits for a condition, with a deadline that says what
-//! the nodes printed; every process is reaped.
-//! Not here: rules of the domain (`domain`), faults of one part (its crate).
+//! End-to-end tests that run three `antiphon` processes on loopback and use only public interfaces.
+//!
+//! No test sleeps for a fixed time. Each waits for a condition with a deadline, and failures show
+//! the nodes' logs. Every process is reaped. Domain rules and failures of individual components are
+//! tested in their own crates.
 
 #[allow(
     dead_code,
-    reason = "shared with the benchmark, which uses another part of it"
+    reason = "shared with the benchmarks, which use other parts of it"
 )]
 #[path = "../crates/cli/src/bench/cluster.rs"]
 mod cluster;

@@ -1,6 +1,8 @@
-//! Metrics: what a real process shows of itself, and what neither its pages nor its logs ever show.
-//! Promise: the page is what a scraper reads: names, help, kinds, and numbers that follow what was done.
-//! Not here: each number by itself (`node`), the checks of `promtool` (`.ci/run`).
+//! Tests the metrics page of a real process, and checks that neither metrics nor logs contain user
+//! data.
+//!
+//! The page must be valid for a scraper, with names, help texts, types, and values that reflect the
+//! activity. The `server` crate tests individual metrics, and `.ci/run` runs `promtool`.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +14,10 @@ use crate::cluster::Setup;
 use crate::support::canaries::{CANARIES, sung};
 use crate::support::{TestCluster, data, people, until, within};
 
-/// Asks the admin port for a path, as `curl` would; the body.
+/// Fetches `path` from the admin port with a plain HTTP GET and returns the response body.
 #[allow(
     clippy::disallowed_types,
-    reason = "a scraper is no client of ours and knows no seam"
+    reason = "simulates a scraper, which does not use the network abstraction"
 )]
 async fn fetched(address: &str, path: &str) -> anyhow::Result<String> {
     let asking = async {
@@ -33,19 +35,20 @@ async fn fetched(address: &str, path: &str) -> anyhow::Result<String> {
     Ok(body.to_owned())
 }
 
-/// The kinds of the page's series by name; each has one line of help.
+/// Returns the type of each metric on the page, by name. Fails unless each metric has exactly one
+/// `HELP` line.
 fn kinds(page: &str) -> anyhow::Result<BTreeMap<&str, &str>> {
     let mut kinds = BTreeMap::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
-        let (name, kind) = line.split_once(' ').context("a name and a kind")?;
-        ensure!(kinds.insert(name, kind).is_none(), "{name} comes twice");
+        let (name, kind) = line.split_once(' ').context("a TYPE line must have a name and a type")?;
+        ensure!(kinds.insert(name, kind).is_none(), "{name} is declared twice");
         let help = format!("# HELP {name} ");
-        ensure!(page.matches(&help).count() == 1, "{name} has one help");
+        ensure!(page.matches(&help).count() == 1, "{name} must have exactly one HELP line");
     }
     Ok(kinds)
 }
 
-/// The sum of a series' samples whose labels hold all of these.
+/// Returns the sum of the samples of metric `name` that have all of `labels`.
 fn sum(page: &str, name: &str, labels: &[&str]) -> f64 {
     let samples = page.lines().filter(|line| {
         let rest = line.strip_prefix(name);
@@ -57,7 +60,7 @@ fn sum(page: &str, name: &str, labels: &[&str]) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_of_each_kind_of_series_follows_what_was_done() -> anyhow::Result<()> {
+async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let client = cluster.client_at(1)?;
     people::open(&client, "measured", "Hallo").await?;
@@ -93,8 +96,9 @@ async fn a_page_of_each_kind_of_series_follows_what_was_done() -> anyhow::Result
     ensure!(sum(&asked, "antiphon_rpc_duration_seconds_count", &opens[..1]) == 1.0);
     let name = format!("node=\"{}\"", cluster.nodes[1].name);
     ensure!(sum(&asked, "antiphon_build_info", &[&name]) == 1.0);
-    // It says so when it knows that it has recovered everything, a heartbeat after it serves.
-    until("the node is ready", || async {
+    // A node reports ready once it knows that it has fully recovered, one heartbeat after it starts
+    // serving.
+    until("the node to become ready", || async {
         let page = fetched(&cluster.nodes[0].admin, "/readyz").await;
         page.is_ok_and(|page| page == "ready\n")
     })
@@ -102,8 +106,9 @@ async fn a_page_of_each_kind_of_series_follows_what_was_done() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_page_and_no_log_of_a_process_holds_what_people_wrote() -> anyhow::Result<()> {
-    // What is set reaches the processes of those that join: two of three log everything.
+async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
+    // The override reaches the joining processes, so at least two of the three nodes log at trace
+    // level.
     let setup = Setup {
         floor: Some(data("floor.toml")),
         set: vec!["log.level=trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned()],
@@ -135,7 +140,7 @@ async fn no_page_and_no_log_of_a_process_holds_what_people_wrote() -> anyhow::Re
     customer.rate(rating).await?;
     let read = customer.transcript_with_notes(&id).await?;
     ensure!(read.items.len() >= 3, "{read:?}");
-    until("a log that says much", || async {
+    until("trace output in the logs", || async {
         (1..3).all(|at| cluster.said(at).contains("\"level\":\"TRACE\""))
     })
     .await?;

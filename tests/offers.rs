@@ -1,6 +1,7 @@
-//! Offers: answers that come twice, late, from the past or beyond capacity.
-//! Promise: one cluster; each wrong answer gets its typed reason, and work goes on.
-//! Not here: the rules themselves (`domain`), customers (`refusals`).
+//! Tests agent responses to offers that are duplicated, late, stale or over capacity.
+//!
+//! All cases share one cluster. Each invalid response is refused with a typed reason, and the agent
+//! can keep working. The `acd` crate tests the rules themselves, and `refusals` covers customers.
 
 use client::api::{self, ErrorReason};
 use client::{AgentDesk, Client, DeskEvent};
@@ -10,13 +11,13 @@ use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{TestCluster, data};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_come_twice_late_or_from_the_past_get_their_reason() -> anyhow::Result<()> {
+async fn duplicate_late_and_stale_agent_actions_are_refused() -> anyhow::Result<()> {
     let setup = Setup {
         floor: Some(data("floor.toml")),
         ..Default::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
-    // Customers and agents at different nodes: every call may be one hop away from the leader.
+    // Customers and agents use different nodes, so any call may be forwarded to the leader.
     let client = cluster.client_at(0)?;
     let (mut ana, session) = people::seat(&cluster.client_at(1)?, "ana").await?;
     an_offer_is_accepted_once(&client, &mut ana, session).await?;
@@ -100,7 +101,7 @@ async fn an_act_with_an_old_epoch_is_refused(
 ) -> anyhow::Result<()> {
     let (id, epoch) = people::taken(client, ana, "epoch").await?;
     let failed = ana.reply(&id, epoch - 1, "Zu spät").await;
-    let failed = failed.expect_err("the epoch is old");
+    let failed = failed.expect_err("the epoch is stale");
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
     assert_eq!(failed.draft.as_deref(), Some("Zu spät"));
     let current = failed.error.metadata.get("currentOwnerEpoch").cloned();
@@ -108,7 +109,7 @@ async fn an_act_with_an_old_epoch_is_refused(
     close(ana, &id, epoch).await
 }
 
-/// Ben has room for one conversation, Ana for two.
+/// Ben has capacity for one conversation, and Ana for two.
 async fn work_beyond_capacity_is_refused(
     client: &Client,
     ana: &mut AgentDesk,
@@ -123,7 +124,7 @@ async fn work_beyond_capacity_is_refused(
         wait: false,
     };
     let failed = ana.transfer(&anas, anas_epoch, to_ben, "").await;
-    let failed = failed.expect_err("Ben is full");
+    let failed = failed.expect_err("Ben is at capacity");
     assert_eq!(
         failed.error.reason,
         ErrorReason::AgentAtCapacity,
@@ -134,7 +135,7 @@ async fn work_beyond_capacity_is_refused(
     ben.hold(&bens, bens_epoch).await?;
     let (second, second_epoch) = people::taken(client, ben, "second").await?;
     let failed = ben.resume(&bens, bens_epoch).await;
-    let failed = failed.expect_err("the units are taken");
+    let failed = failed.expect_err("another conversation uses Ben's capacity");
     assert_eq!(
         failed.error.reason,
         ErrorReason::AgentAtCapacity,

@@ -1,20 +1,21 @@
-//! An operator's commands against real processes: what they print, how they end, what they change.
-//! Promise: every exit code of the table is shown by the real program.
-//! Not here: the rules of a floor plan (`wire`, `domain`), the forms of single answers (`cli`).
+//! Tests operator commands against real processes: their output, exit codes and effects.
+//!
+//! Every documented exit code is produced by the real binary. The `codec` and `acd` crates test the
+//! rules of the routing configuration, and the `cli` crate tests output formatting.
 
 use anyhow::{Context as _, ensure};
 
 use crate::support::{TestCluster, folder, run, until};
 
-/// The plan in force, with which no difference is told.
+/// Returns the active routing configuration as TOML, in a form that produces an empty diff.
 async fn plan_in_force(addr: &str) -> anyhow::Result<String> {
-    let shown = run(&["floor", "show", "--addr", addr]).await?;
+    let shown = run(&["routing", "show", "--addr", addr]).await?;
     ensure!(shown.code == Some(0), "{shown:?}");
     Ok(shown.stdout)
 }
 
 #[tokio::test]
-async fn phrases_are_assessed_before_any_cluster_knows_them() -> anyhow::Result<()> {
+async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> {
     let dir = folder()?;
     let file = dir.path().join("phrases.csv");
     let path = file.to_str().context("a path")?;
@@ -24,15 +25,15 @@ async fn phrases_are_assessed_before_any_cluster_knows_them() -> anyhow::Result<
         )
     });
     std::fs::write(&file, rows.collect::<String>())?;
-    let told = run(&["floor", "assess", "--phrases", path, "--output", "json"]).await?;
+    let told = run(&["intents", "evaluate", "--phrases", path, "--output", "json"]).await?;
     ensure!(told.code == Some(0), "{told:?}");
     let assessed: serde_json::Value = serde_json::from_str(&told.stdout)?;
-    ensure!(assessed["asked"] == 4, "{told:?}");
+    ensure!(assessed["tested"] == 4, "{told:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_is_compared_with_the_one_in_force_and_applied_by_the_command_that_is_named()
+async fn routing_diff_suggests_a_working_apply_command()
 -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
@@ -41,7 +42,7 @@ async fn a_plan_is_compared_with_the_one_in_force_and_applied_by_the_command_tha
     let path = file.to_str().context("a path")?;
     let before = plan_in_force(&addr).await?;
     std::fs::write(&file, &before)?;
-    let same = run(&["floor", "diff", path, "--addr", &addr]).await?;
+    let same = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(
         (same.code, same.stdout.as_str()) == (Some(0), ""),
         "{same:?}"
@@ -50,24 +51,24 @@ async fn a_plan_is_compared_with_the_one_in_force_and_applied_by_the_command_tha
     ensure!(before.contains("heartbeat = \"5s\"\n"), "{before}");
     let after = before.replacen("heartbeat = \"5s\"\n", "heartbeat = \"4s\"\n", 1);
     std::fs::write(&file, after)?;
-    let other = run(&["floor", "diff", path, "--addr", &addr]).await?;
+    let other = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(other.code == Some(3), "{other:?}");
     let told = "~ [policy]\n  ~ heartbeat = \"5s\" -> \"4s\"\n";
     ensure!(other.stdout == told, "{other:?}");
 
-    // The last line is the command that applies it.
+    // The last line suggests the command that applies the change.
     let next = other.stderr.lines().last().unwrap_or_default();
     let next = next
         .strip_prefix("try: antiphon ")
-        .context("a command to try")?;
+        .context("a suggested command")?;
     let mut words: Vec<&str> = next.split(' ').collect();
     words.extend(["--yes", "--addr", &addr]);
     let applied = run(&words).await?;
     ensure!(applied.code == Some(0), "{applied:?}");
-    let same = run(&["floor", "diff", path, "--addr", &addr]).await?;
+    let same = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(same.code == Some(0), "{same:?}");
 
-    // The same command again was made against a version that is no more.
+    // Repeating the command fails, because the version that it expects is now stale.
     let stale = run(&words).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     ensure!(
@@ -86,19 +87,19 @@ async fn restart(cluster: &mut TestCluster) -> anyhow::Result<()> {
         cluster.serve(at)?;
     }
     let addr = cluster.addresses().join(",");
-    until("the cluster after a restart", || async {
-        let listed = run(&["floor", "history", "--addr", &addr]).await;
+    until("the cluster to recover from a restart", || async {
+        let listed = run(&["routing", "history", "--addr", &addr]).await;
         listed.is_ok_and(|listed| listed.code == Some(0))
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_content_of_an_earlier_version_comes_back_as_a_new_version() -> anyhow::Result<()> {
+async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses().join(",");
     let floor = async |words: &[&str]| {
-        run(&[&["floor"][..], words, &["--addr", addr.as_str()]].concat()).await
+        run(&[&["routing"][..], words, &["--addr", addr.as_str()]].concat()).await
     };
     let alone = floor(&["revert", "--yes"]).await?;
     ensure!(alone.code == Some(5), "{alone:?}");
@@ -118,7 +119,7 @@ async fn the_content_of_an_earlier_version_comes_back_as_a_new_version() -> anyh
     ensure!(floor(&["apply", path, "--yes"]).await?.code == Some(0));
     ensure!(plan_in_force(&addr).await? != before);
 
-    // Nobody is there to ask.
+    // There is no terminal to confirm on.
     let asked = floor(&["revert"]).await?;
     ensure!(asked.code == Some(2), "{asked:?}");
     ensure!(
@@ -143,12 +144,12 @@ async fn the_content_of_an_earlier_version_comes_back_as_a_new_version() -> anyh
     ensure!(
         reverted
             .stderr
-            .contains("version 3 is in force, with the content of version 1"),
+            .contains("version 3 is active, with the content of version 1"),
         "{reverted:?}"
     );
     ensure!(plan_in_force(&addr).await? == before);
 
-    // What is kept outlives the processes.
+    // The version history survives a restart.
     restart(&mut cluster).await?;
     let listed = floor(&["history", "--output", "json"]).await?;
     let history: serde_json::Value = serde_json::from_str(&listed.stdout)?;
@@ -179,14 +180,14 @@ async fn completion_and_manual_need_no_cluster() -> anyhow::Result<()> {
     let written = run(&["man", "--dir", path]).await?;
     ensure!(written.code == Some(0), "{written:?}");
     ensure!(
-        dir.path().join("antiphon-floor-diff.1").exists(),
+        dir.path().join("antiphon-routing-diff.1").exists(),
         "{written:?}"
     );
     Ok(())
 }
 
 #[tokio::test]
-async fn a_configuration_is_shown_with_the_place_of_each_value() -> anyhow::Result<()> {
+async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
     let dir = folder()?;
     let file = dir.path().join("antiphon.toml");
     let path = file.to_str().context("a path")?;
@@ -219,7 +220,7 @@ async fn a_configuration_is_shown_with_the_place_of_each_value() -> anyhow::Resu
     Ok(())
 }
 
-/// Whether talk ends with the three lines of a failure.
+/// Returns true if `stderr` ends with the `error:`, `reason:` and `try:` lines of a failure.
 fn has_three_lines(talk: &str) -> bool {
     let last: Vec<&str> = talk.lines().rev().take(3).collect();
     let begins = ["try: ", "reason: ", "error: "];
@@ -230,7 +231,8 @@ fn has_three_lines(talk: &str) -> bool {
             .all(|(line, begin)| line.starts_with(begin))
 }
 
-/// Runs a command that ends with this code, and with three lines where that is a failure.
+/// Runs a command and checks its exit code. Also checks that the three error lines are printed only
+/// for a failure.
 async fn ends(code: i32, words: &[&str]) -> anyhow::Result<()> {
     let ended = run(words).await?;
     ensure!(ended.code == Some(code), "{words:?}: {ended:?}");
@@ -243,30 +245,30 @@ async fn ends(code: i32, words: &[&str]) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_command_that_cannot_be_done_here_ends_with_1_2_or_4_and_says_what_to_try()
+async fn local_usage_and_connection_errors_exit_with_1_2_and_4()
 -> anyhow::Result<()> {
     ends(0, &["version"]).await?;
-    // An error of this machine.
-    ends(1, &["floor", "diff", "/nonexistent/floor.toml"]).await?;
+    // Local errors exit with 1.
+    ends(1, &["routing", "diff", "/nonexistent/floor.toml"]).await?;
     ends(1, &["config", "check", "--set", "limits.connections=x"]).await?;
-    // A command line that makes no sense: to clap, to us.
+    // Usage errors exit with 2, whether clap or our own validation detects them.
     for words in [
-        &["floor", "show", "--verson", "3"][..],
-        &["floor", "dif", "x"],
-        &["floor", "diff"],
+        &["routing", "show", "--verson", "3"][..],
+        &["routing", "dif", "x"],
+        &["routing", "diff"],
         &["log", "level", "debug", "--for", "1d"],
-        &["floor", "diff", "/dev/null"],
+        &["routing", "diff", "/dev/null"],
         &["conversation", "list", "--limit", "0"],
     ] {
         ends(2, words).await?;
     }
-    // Nobody is there.
+    // An unreachable cluster exits with 4.
     for words in [
         &["status"][..],
         &["queue", "list"],
-        &["floor", "history"],
+        &["routing", "history"],
         &["log", "level"],
-        &["report", "save"],
+        &["support-bundle"],
     ] {
         ends(4, &[words, &["--addr", "127.0.0.1:1"]].concat()).await?;
     }
@@ -274,7 +276,7 @@ async fn a_command_that_cannot_be_done_here_ends_with_1_2_or_4_and_says_what_to_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_refuses_lacks_a_site_or_says_nothing_ends_a_command_with_5_3_and_6()
+async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6()
 -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let addr = cluster.addresses()[0].clone();
@@ -291,21 +293,21 @@ async fn a_cluster_that_refuses_lacks_a_site_or_says_nothing_ends_a_command_with
     std::fs::write(&plan, plan_in_force(&addr).await?)?;
     let plan = plan.to_str().context("a path")?;
     ask(0, &["status"]).await?;
-    // Nobody is there to say yes.
-    ask(2, &["floor", "apply", plan]).await?;
-    // Refused: a precondition does not hold.
-    ask(5, &["floor", "apply", plan, "--expect", "7", "--yes"]).await?;
+    // There is no terminal to confirm on.
+    ask(2, &["routing", "apply", plan]).await?;
+    // Refused because a precondition fails.
+    ask(5, &["routing", "apply", plan, "--expect", "7", "--yes"]).await?;
     ask(5, &["conversation", "show", "c1-zzz"]).await?;
-    ask(5, &["floor", "show", "--version", "99"]).await?;
-    // The cluster answers, and a site is gone.
+    ask(5, &["routing", "show", "--version", "99"]).await?;
+    // The cluster responds, but one site is down.
     cluster.kill(2).await?;
-    until("a status that says so", || async {
+    until("a degraded status", || async {
         let status = run(&["status", "--addr", &addr]).await;
         status.is_ok_and(|status| status.code == Some(3))
     })
     .await?;
     ask(3, &["status"]).await?;
-    // Somebody is there and says nothing.
+    // The node accepts connections but never responds.
     cluster.freeze(0).await?;
     ask(6, &["status"]).await?;
     cluster.thaw(0).await

@@ -1,6 +1,7 @@
-//! Refusals: what customers and operators may not do, each with its typed reason.
-//! Promise: one cluster; a refusal changes nothing, and the next good call is answered.
-//! Not here: offers and agents (`offers`), streams that misbehave (`streams`).
+//! Tests that invalid customer and operator requests are refused with typed reasons.
+//!
+//! All cases share one cluster. A refusal changes nothing, and the next valid call succeeds.
+//! `offers` covers agents, and `streams` covers misbehaving streams.
 
 use client::api::{self, ErrorReason};
 use client::{Client, Event};
@@ -9,11 +10,11 @@ use crate::cluster::Setup;
 use crate::support::people::{self, message, opening, reason, refusal};
 use crate::support::{TestCluster, data, within};
 
-/// The largest text of a message.
+/// The maximum size of a message's text, in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_input_of_customers_and_operators_gets_its_reason() -> anyhow::Result<()> {
+async fn invalid_customer_and_operator_requests_are_refused() -> anyhow::Result<()> {
     let setup = Setup {
         floor: Some(data("floor.toml")),
         ..Default::default()
@@ -38,13 +39,14 @@ async fn a_message_without_text_is_refused(client: &Client) -> anyhow::Result<()
     let answer = customer.send(message(&id, "")).await;
     assert_eq!(reason(answer), ErrorReason::MessageEmpty);
     let stream = customer.attach(&id, 0);
-    let unsent = stream.send("").await.expect_err("it has no text");
+    let unsent = stream.send("").await.expect_err("the message is empty");
     assert_eq!(unsent.error.reason, ErrorReason::MessageEmpty);
     assert!(stream.send("Da bin ich").await?.sequence > 0);
     Ok(())
 }
 
-/// This program is built together with tests that plant defects by what a customer writes: nobody else can.
+/// Other tests inject faults through special message texts and are built together with this binary.
+/// The binary must treat those texts as ordinary messages.
 async fn a_text_that_tests_plant_defects_with_is_a_text(client: &Client) -> anyhow::Result<()> {
     let id = people::open(client, "skull", "Hallo").await?;
     for text in ["\u{2620} decide", "\u{2620} evolve", "Da bin ich"] {
@@ -93,12 +95,12 @@ async fn an_unknown_and_a_closed_conversation_are_refused(client: &Client) -> an
     let mut stream = customer.attach(&unknown, 0);
     match within("the end of the stream", stream.next()).await? {
         Some(Event::Ended(error)) => assert_eq!(error.reason, ErrorReason::ConversationNotFound),
-        other => panic!("the stream went on with {other:?}"),
+        other => panic!("expected the stream to end, got {other:?}"),
     }
     Ok(())
 }
 
-/// An id of the same form that nobody has.
+/// Returns a well-formed conversation ID that does not exist, in the same cell as `id`.
 fn another_id(id: &str) -> String {
     let cell = id.split('-').next().unwrap_or_default();
     format!("{cell}-999999999")
@@ -159,7 +161,7 @@ async fn a_cursor_from_the_future_is_refused(client: &Client) -> anyhow::Result<
             assert_eq!(error.reason, ErrorReason::CursorFromTheFuture);
             assert!(error.metadata.contains_key("lastSequence"), "{error:?}");
         }
-        other => panic!("the stream went on with {other:?}"),
+        other => panic!("expected the stream to end, got {other:?}"),
     }
     Ok(())
 }
@@ -183,7 +185,7 @@ async fn a_plan_with_an_unknown_skill_is_refused_with_its_place(
     let checked = operator.check_floor_plan(request).await?;
     let named = |fault: &&api::PlanFault| fault.suggestion.contains("help");
     let fault = checked.faults.iter().find(named);
-    let fault = fault.expect("the check says which skill may have been meant");
+    let fault = fault.expect("validation suggests the intended skill");
     assert!(fault.message.contains("halp"), "{fault:?}");
     assert_eq!(usize::try_from(fault.line).ok(), line, "{fault:?}");
     assert!(fault.column > 0, "{fault:?}");
@@ -193,7 +195,8 @@ async fn a_plan_with_an_unknown_skill_is_refused_with_its_place(
         expected_version: plan.version,
         ..Default::default()
     };
-    // Faults are an answer with their places, not a refusal; nothing was changed.
+    // Validation errors are returned in a normal response with their positions, not as a refusal.
+    // Nothing is changed.
     let applied = operator.apply_floor_plan(request).await?;
     assert_eq!(applied.faults, checked.faults);
     assert_eq!(applied.version, plan.version);

@@ -1,6 +1,7 @@
-//! Replay: whole dialogues through three processes, also while these are killed.
-//! Promise: every transcript reads back exactly: no acknowledged message missing, none doubled.
-//! Not here: what a node says when it goes in order (`drain`).
+//! Replays whole dialogues through three processes, with and without node crashes.
+//!
+//! Every transcript must read back exactly, with no acknowledged message lost or duplicated.
+//! `drain` covers graceful shutdown.
 
 use std::time::Duration;
 
@@ -10,13 +11,14 @@ use tokio::process::Command;
 
 use crate::support::{PATIENCE, TestCluster, binary};
 
-/// Eight times as fast as people type: the dialogues last long enough to kill three nodes in turn.
+/// Arguments for eight times human typing speed, at which the replay lasts long enough to kill all
+/// three nodes in turn.
 const SLOW: [&str; 4] = ["--speed", "8", "--concurrency", "20"];
-/// A node that was killed is back and has caught up within this.
+/// Timeout for a killed node to restart and catch up.
 const BACK_WITHIN: Duration = PATIENCE;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_dialogues_pass_through_three_processes_exactly() -> anyhow::Result<()> {
+async fn replayed_dialogues_read_back_exactly() -> anyhow::Result<()> {
     let cluster = TestCluster::start().await?;
     let summary = cluster.replay(&[])?.ends_exactly().await?;
     let number = |key: &str| summary[key]["p50"].as_f64().unwrap_or_default();
@@ -25,27 +27,27 @@ async fn real_dialogues_pass_through_three_processes_exactly() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_node_in_turn_is_killed_and_nothing_is_lost_or_doubled() -> anyhow::Result<()> {
+async fn rolling_crashes_lose_and_duplicate_nothing() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let mut replay = cluster.replay(&SLOW)?;
     cluster.busy().await?;
     for at in 0..3 {
         cluster.kill(at).await?;
-        // The two others go on without it before it comes back.
+        // Wait until the other two nodes have a leader before restarting this one.
         cluster.leader(PATIENCE).await?;
         cluster.serve(at)?;
         cluster.healthy(BACK_WITHIN).await?;
     }
     assert!(
         replay.is_running(),
-        "the replay was over before the faults were"
+        "the replay finished before all faults were injected"
     );
     replay.ends_exactly().await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_three_nodes_are_killed_at_once_and_nothing_is_lost_or_doubled() -> anyhow::Result<()> {
+async fn simultaneous_crash_loses_and_duplicates_nothing() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let mut replay = cluster.replay(&SLOW)?;
     cluster.busy().await?;
@@ -58,19 +60,18 @@ async fn all_three_nodes_are_killed_at_once_and_nothing_is_lost_or_doubled() -> 
     cluster.healthy(BACK_WITHIN).await?;
     assert!(
         replay.is_running(),
-        "the replay was over before the faults were"
+        "the replay finished before all faults were injected"
     );
     replay.ends_exactly().await?;
     is_proven(&mut cluster).await
 }
 
-/// What was written through the kills holds every rule: on the nodes that run, and on a folder of one
-/// that was killed again.
+/// Runs `antiphon verify` on the live cluster, then kills one node and verifies its data directory.
 async fn is_proven(cluster: &mut TestCluster) -> anyhow::Result<()> {
     let addresses = cluster.addresses().join(",");
     let live = verified(&["--addr", &addresses]).await?;
     let cells = live["cells"].as_object().context("cells")?;
-    ensure!(cells.len() == 3, "a cell for each site: {live}");
+    ensure!(cells.len() == 3, "expected one cell per site: {live}");
     for cell in cells.values() {
         let replicas = cell["replicas"].as_array().context("replicas")?;
         ensure!(replicas.len() == 3, "{live}");
@@ -95,7 +96,7 @@ async fn is_proven(cluster: &mut TestCluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a proof says that finds nothing wrong.
+/// Runs `antiphon verify` and returns its JSON report. Fails if verification does not pass.
 async fn verified(arguments: &[&str]) -> anyhow::Result<Value> {
     let mut proof = Command::new(binary());
     let proof = proof
@@ -106,7 +107,7 @@ async fn verified(arguments: &[&str]) -> anyhow::Result<Value> {
     let said = String::from_utf8_lossy(&ended.stderr);
     ensure!(
         ended.status.success(),
-        "verify ended with {}:\n{said}",
+        "verify failed with {}:\n{said}",
         ended.status
     );
     Ok(serde_json::from_slice(&ended.stdout)?)

@@ -1,13 +1,14 @@
-//! A site that is lost for good, and the command that has others take its place.
-//! Promise: one command does it, and ends when the dead node is out.
-//! Not here: who takes over what (`node`), customers meanwhile (`chaos`).
+//! Tests `antiphon site replace` after the permanent loss of a site's node.
+//!
+//! A single command performs the replacement and returns once the dead node is removed. The
+//! `control-plane` crate tests the choice of successors, and `chaos` tests the effect on customers.
 
 use anyhow::ensure;
 
 use crate::support::{PATIENCE, TestCluster, run};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_site_is_replaced_with_one_command() -> anyhow::Result<()> {
+async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let replace = async |addresses: Vec<String>| {
         let addr = addresses.join(",");
@@ -17,7 +18,7 @@ async fn a_dead_site_is_replaced_with_one_command() -> anyhow::Result<()> {
     let whole = replace(cluster.addresses()).await?;
     ensure!(whole.code == Some(5), "{whole:?}");
     ensure!(
-        whole.stderr.contains("every node of site fra answers"),
+        whole.stderr.contains("all nodes of site fra are reachable"),
         "{whole:?}"
     );
 
@@ -27,7 +28,7 @@ async fn a_dead_site_is_replaced_with_one_command() -> anyhow::Result<()> {
     ensure!(
         replaced
             .stderr
-            .contains("fra-n2 takes over a vote in fra-c1"),
+            .contains("fra-n2 becomes a voter in fra-c1"),
         "{replaced:?}"
     );
     cluster.healthy(PATIENCE).await?;

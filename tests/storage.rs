@@ -1,7 +1,8 @@
-//! Storage: logs that a crash tore or that lost something, folders and ports that a node cannot have.
-//! Promise: what was never acknowledged is cut and said so; what was acknowledged and is damaged stops
-//! the node with what to do next; a refusal names the thing.
-//! Not here: the formats on disk (`store`).
+//! Tests node startup with torn or corrupt logs, and with unusable directories and ports.
+//!
+//! An unacknowledged torn tail is truncated and logged. Corruption of acknowledged data stops the
+//! node with recovery instructions. Every startup error names the resource at fault. The `storage`
+//! crate tests the on-disk formats.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,14 +15,14 @@ use tokio::time::timeout;
 use crate::cluster::{SITES, free_port};
 use crate::support::{PATIENCE, TestCluster, binary, folder, people};
 
-/// A node that refuses to start does so within this.
+/// Timeout for a node that is expected to refuse to start.
 const REFUSES_WITHIN: Duration = Duration::from_secs(30);
-/// The head of a segment of the log.
+/// Size of a log segment's header.
 const SEGMENT_HEAD_BYTES: usize = 32;
-/// The place that a batch leaves for its marker.
+/// Size of the space that each batch reserves for its marker.
 const MARKER_BYTES: usize = 24;
 
-/// Opens some conversations, so that the log holds something.
+/// Opens 20 conversations to put data in the log. Returns the ID of the last one.
 async fn talk(cluster: &TestCluster, round: &str) -> anyhow::Result<String> {
     let client = cluster.client_at(0)?;
     let mut id = String::new();
@@ -31,7 +32,7 @@ async fn talk(cluster: &TestCluster, round: &str) -> anyhow::Result<String> {
     Ok(id)
 }
 
-/// The segments of a node's log, oldest first.
+/// Returns the paths of a node's log segments, oldest first.
 fn segments(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![dir.to_owned()];
@@ -49,7 +50,7 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The segment that is written to, its bytes, and where they end.
+/// Returns the path and contents of the active log segment, and the offset at which its data ends.
 fn written(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
     for path in segments(dir).into_iter().rev() {
         let bytes = std::fs::read(&path)?;
@@ -62,7 +63,7 @@ fn written(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_torn_tail_is_cut_and_said_so() -> anyhow::Result<()> {
+async fn torn_tail_is_truncated_and_logged() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let id = talk(&cluster, "torn").await?;
     cluster.kill(1).await?;
@@ -83,7 +84,7 @@ async fn a_torn_tail_is_cut_and_said_so() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_to_acknowledged_records_stops_the_node_with_what_to_do() -> anyhow::Result<()> {
+async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     talk(&cluster, "whole").await?;
     cluster.kill(1).await?;
@@ -99,12 +100,13 @@ async fn damage_to_acknowledged_records_stops_the_node_with_what_to_do() -> anyh
         said.contains("is damaged") && said.contains("antiphon join"),
         "{said}"
     );
-    // The two others serve on.
+    // The other two nodes keep serving.
     talk(&cluster, "after").await?;
     serves_under_another_name(&cluster, 1).await
 }
 
-/// What the refusal advises, at the addresses of the node that is given up.
+/// Follows the advice in the error: joins a new, empty node at the failed node's addresses, and
+/// checks that it serves clients.
 async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow::Result<()> {
     let dir = folder()?;
     let old = &cluster.nodes[gone];
@@ -134,7 +136,7 @@ async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow
     let id = people::open(&client, "beside", "Guten Tag").await?;
     let read = client.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());
-    // It has no vote anywhere: all groups still count the node that is given up.
+    // The new node is not a voter in any group. All groups still list the failed node.
     let status = cluster.status(0).await?;
     assert!(status.nodes.iter().any(|node| node.node == "new-n2"));
     assert!(!status.groups.is_empty());
@@ -148,20 +150,20 @@ async fn serves_under_another_name(cluster: &TestCluster, gone: usize) -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_of_another_cluster_or_node_is_refused() -> anyhow::Result<()> {
+async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     let other = Alone::prepare("iad", "iad-n1")?;
     let (founded, said) = other.run(&["init"]).await?;
     assert!(founded, "{said}");
     let (founded, said) = other.run(&["init"]).await?;
-    assert!(!founded && said.contains("belongs to"), "{said}");
+    assert!(!founded && said.contains("is already initialized"), "{said}");
 
-    // A directory of another cluster, taken to this one.
+    // Try to join this cluster with a directory from another cluster.
     let seed = cluster.nodes[0].peer.clone();
     let (joined, said) = other.run(&["join", &seed]).await?;
     assert!(!joined && said.contains("cluster"), "{said}");
 
-    // A directory of another node of this cluster.
+    // Try to start with the directory of another node of this cluster.
     cluster.kill(1).await?;
     let theirs = cluster.nodes[1].data.display().to_string();
     let set = format!("node.data_dir={theirs}");
@@ -174,9 +176,9 @@ async fn the_data_of_another_cluster_or_node_is_refused() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 #[allow(
     clippy::disallowed_types,
-    reason = "the test is another program that has the port"
+    reason = "the test simulates another program that occupies the port"
 )]
-async fn a_port_in_use_and_an_unwritable_folder_are_named() -> anyhow::Result<()> {
+async fn startup_errors_name_used_port_and_unwritable_directory() -> anyhow::Result<()> {
     let node = Alone::prepare("fra", "fra-n1")?;
     let (founded, said) = node.run(&["init"]).await?;
     assert!(founded, "{said}");
@@ -203,7 +205,7 @@ async fn a_port_in_use_and_an_unwritable_folder_are_named() -> anyhow::Result<()
     Ok(())
 }
 
-/// A node that belongs to no cluster yet.
+/// A node that is not yet a member of any cluster.
 struct Alone {
     dir: tempfile::TempDir,
     config: PathBuf,
@@ -227,7 +229,7 @@ impl Alone {
         Ok(Self { dir, config })
     }
 
-    /// Runs a command to its end: whether it worked, and what it said.
+    /// Runs a command to completion. Returns whether it succeeded, and its stderr.
     async fn run(&self, words: &[&str]) -> anyhow::Result<(bool, String)> {
         let running = Command::new(binary())
             .args(words)
@@ -239,7 +241,7 @@ impl Alone {
             .kill_on_drop(true)
             .spawn()?;
         let ended = timeout(REFUSES_WITHIN, running.wait_with_output()).await;
-        let ended = ended.with_context(|| format!("`antiphon {}` goes on", words.join(" ")))??;
+        let ended = ended.with_context(|| format!("`antiphon {}` did not exit in time", words.join(" ")))??;
         Ok((
             ended.status.success(),
             String::from_utf8_lossy(&ended.stderr).into_owned(),

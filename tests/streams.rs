@@ -1,6 +1,7 @@
-//! Streams: clients that send garbage, that idle by the thousand, that never read.
-//! Promise: the node bounds what they cost it and goes on serving the others.
-//! Not here: streams that resume (`replay`, `drain`).
+//! Tests clients that send garbage, keep thousands of idle streams, or never read.
+//!
+//! The node must bound the resources that such clients use and keep serving everyone else. `replay`
+//! and `drain` cover stream resumption.
 
 use anyhow::Context as _;
 use client::api::{self, ErrorReason, attach_request, attach_response};
@@ -14,17 +15,17 @@ use crate::support::{PATIENCE, TestCluster, data, people, within};
 
 const IDLE_STREAMS: usize = 10_000;
 const STREAMS_PER_CONNECTION: usize = 100;
-/// A conversation bears 64 streams.
+/// Number of conversations that the idle streams are spread over. Each allows up to 64 streams.
 const IDLE_CONVERSATIONS: usize = 200;
-/// 10,000 streams at 24 KiB each over all nodes, buffers of the connection included: twice what is aimed at, because
-/// this is no optimised build.
+/// Memory budget for 10,000 streams at 24 KiB each across all nodes, including connection buffers.
+/// This is twice the target, because tests use an unoptimized build.
 const IDLE_MIB_MAX: u64 = 10_000 * 24 / 1_024;
-/// A desk's queues on the way hold 1,024 events at its owner and 256 at the edge of another node; two rounds
-/// of 3,600 messages are more than both and what the connection holds.
+/// Number of rounds of messages. An agent session buffers 1,024 events on the leader and 256 on
+/// another node's edge. Two rounds of 3,600 messages overflow both, plus the connection's buffers.
 const UNREAD_ROUNDS: usize = 2;
-/// A conversation takes 2,000 messages.
+/// Messages per round, split across two conversations. Each conversation allows up to 2,000.
 const UNREAD_MESSAGES: usize = 3_600;
-/// A conversation has 32 proposals on the way.
+/// Number of concurrent sends. A conversation allows 32 proposals in flight.
 const UNREAD_AT_ONCE: usize = 32;
 
 async fn small_floor() -> anyhow::Result<TestCluster> {
@@ -36,7 +37,7 @@ async fn small_floor() -> anyhow::Result<TestCluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_a_stream_is_refused_and_the_node_serves_on() -> anyhow::Result<()> {
+async fn garbage_is_refused_and_node_keeps_serving() -> anyhow::Result<()> {
     let cluster = small_floor().await?;
     let client = cluster.client_at(0)?;
     let id = people::open(&client, "garbage", "Hallo").await?;
@@ -48,7 +49,7 @@ async fn garbage_on_a_stream_is_refused_and_the_node_serves_on() -> anyhow::Resu
         Err(status) => status,
         Ok(mut attached) => match within("the refusal", attached.down.message()).await? {
             Err(status) => status,
-            Ok(answer) => panic!("a stream without a begin was answered: {answer:?}"),
+            Ok(answer) => panic!("a stream without a begin message got a response: {answer:?}"),
         },
     };
     let refused = client::CallError::from_status(&status);
@@ -78,7 +79,7 @@ async fn garbage_on_a_stream_is_refused_and_the_node_serves_on() -> anyhow::Resu
     Ok(())
 }
 
-/// How HTTP/2 begins, and then not.
+/// The HTTP/2 connection preface followed by invalid bytes.
 const PREFACE_AND_GARBAGE: [u8; 64] = {
     let mut bytes = [0xee; 64];
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -92,17 +93,17 @@ const PREFACE_AND_GARBAGE: [u8; 64] = {
 
 #[allow(
     clippy::disallowed_types,
-    reason = "the test is a client that no library would be"
+    reason = "the test needs a raw socket to send invalid data"
 )]
 async fn bytes_are_answered_or_cut_off(address: &str, bytes: &[u8]) -> anyhow::Result<()> {
     let mut connection = tokio::net::TcpStream::connect(address).await?;
-    // The node may close while this is written; that is an answer too.
+    // The node may close the connection during the write, which is acceptable.
     connection.write_all(bytes).await.ok();
     connection.shutdown().await.ok();
     let mut answer = Vec::new();
     let mut answers = connection.take(1 << 20);
     let read = answers.read_to_end(&mut answer);
-    within("the end of a connection with garbage", read)
+    within("the node to close a connection that sent garbage", read)
         .await?
         .ok();
     Ok(())
@@ -110,10 +111,10 @@ async fn bytes_are_answered_or_cut_off(address: &str, bytes: &[u8]) -> anyhow::R
 
 async fn refused_or_ended(attached: &mut Attached) -> anyhow::Result<ErrorReason> {
     loop {
-        let message = within("a message of the stream", attached.down.message()).await?;
+        let message = within("a stream message", attached.down.message()).await?;
         let response = match message {
             Err(status) => return Ok(client::CallError::from_status(&status).reason),
-            Ok(None) => anyhow::bail!("the stream broke off without a word"),
+            Ok(None) => anyhow::bail!("the stream closed without an end message"),
             Ok(Some(message)) => message.response,
         };
         match response {
@@ -127,7 +128,7 @@ async fn refused_or_ended(attached: &mut Attached) -> anyhow::Result<ErrorReason
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_idle_streams_are_borne_and_others_are_served() -> anyhow::Result<()> {
+async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
     let cluster = small_floor().await?;
     let client = cluster.client_at(0)?;
     let mut ids = Vec::new();
@@ -162,32 +163,32 @@ async fn ten_thousand_idle_streams_are_borne_and_others_are_served() -> anyhow::
                 break item.sequence;
             }
             Some(_) => {}
-            None => anyhow::bail!("an idle stream was ended"),
+            None => anyhow::bail!("an idle stream closed unexpectedly"),
         }
     };
     assert_eq!(heard, sent.sequence);
     Ok(())
 }
 
-/// What all nodes have resident.
+/// Returns the total resident set size of all nodes, in MiB.
 fn resident_mib(cluster: &TestCluster) -> anyhow::Result<u64> {
     let mut kib = 0;
     for at in 0..cluster.nodes.len() {
-        let pid = cluster.pid(at).context("the node runs")?;
+        let pid = cluster.pid(at).context("the node is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let line = line.context("the kernel says what is resident")?;
+        let line = line.context("the process status has no VmRSS line")?;
         kib += line.trim().trim_end_matches(" kB").parse::<u64>()?;
     }
     Ok(kib / 1_024)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_reads_is_ended_and_others_are_served() -> anyhow::Result<()> {
+async fn slow_consumer_is_disconnected_and_others_are_served() -> anyhow::Result<()> {
     let cluster = small_floor().await?;
     let client = cluster.client_at(1)?;
     let (mut desk, _) = people::seat(&client, "ana").await?;
-    // At the leader, and one hop away from it.
+    // Open one unread session on the leader and one on a follower.
     let leader = cluster.leader(PATIENCE).await?;
     let mut deaf = Vec::new();
     for at in [leader, (leader + 1) % 3] {
@@ -218,7 +219,7 @@ async fn a_client_that_never_reads_is_ended_and_others_are_served() -> anyhow::R
     Ok(())
 }
 
-/// What customers of two conversations write.
+/// Sends `UNREAD_MESSAGES` customer messages, spread evenly across the given conversations.
 async fn messages(client: &Client, held: &[(String, u64)]) -> anyhow::Result<()> {
     let sending = (0..UNREAD_MESSAGES).map(|number| {
         let (id, _) = &held[number % held.len()];

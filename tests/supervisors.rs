@@ -1,6 +1,9 @@
-//! Supervisors: work taken back, assigned and passed on, queues paused, agents set, all of it explained.
-//! Promise: one cluster; each act is done through the public API or the command line and seen at the desk.
-//! Not here: the rules themselves (`domain`), sentences one by one (`cli`).
+//! Tests supervisor actions: requeuing, assigning and transferring conversations, pausing queues,
+//! setting agent status, and the `explain` commands.
+//!
+//! All cases share one cluster. Each action uses the public API or the CLI, and is observed in the
+//! agent's session. The `acd` crate tests the rules themselves, and the `cli` crate tests
+//! individual messages.
 
 use std::process::Stdio;
 
@@ -16,7 +19,7 @@ use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{TestCluster, binary, data, until, within};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn supervisors_act_from_any_node_and_agents_learn_it_at_once() -> anyhow::Result<()> {
+async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
     let setup = Setup {
         floor: Some(data("floor.toml")),
         ..Default::default()
@@ -41,13 +44,13 @@ async fn supervisors_act_from_any_node_and_agents_learn_it_at_once() -> anyhow::
     Ok(())
 }
 
-/// A supervisor at one node, and the command line of another.
+/// A supervisor with an API client on one node and a CLI that connects to another.
 struct Floor {
     client: Client,
     addresses: String,
 }
 
-/// What a command printed and how it ended.
+/// The output and exit code of a CLI command.
 struct Said {
     out: String,
     talk: String,
@@ -63,7 +66,7 @@ impl Floor {
             run.args(["--reason", quoted]);
         }
         run.args(["--addr", &self.addresses]).stdin(Stdio::null());
-        let ended = within("the end of a command", run.output()).await??;
+        let ended = within("a command to exit", run.output()).await??;
         Ok(Said {
             out: String::from_utf8(ended.stdout)?,
             talk: String::from_utf8(ended.stderr)?,
@@ -114,10 +117,10 @@ async fn a_floor_stream_shows_agents_with_their_work_where_they_are_asked_for(
     floor: &Floor,
 ) -> anyhow::Result<()> {
     let supervisor = floor.client.supervisor();
-    let sums = within("a view", supervisor.watch(250).next()).await??;
+    let sums = within("a real-time stats update", supervisor.watch(250).next()).await??;
     assert_eq!(sums.agents, []);
     let mut views = supervisor.watch(250).with_agents();
-    let shown = within("the work of an agent", async {
+    let shown = within("an update with agent work time", async {
         loop {
             let view = views.next().await?;
             if view.agents.iter().any(|agent| agent.worked_ms > 0) {
@@ -131,8 +134,8 @@ async fn a_floor_stream_shows_agents_with_their_work_where_they_are_asked_for(
     Ok(())
 }
 
-/// Waits for what a desk says of one kind.
-macro_rules! hears {
+/// Waits for the next agent session event that matches a pattern.
+macro_rules! next_event {
     ($desk:expr, $pattern:pat => $value:expr) => {
         loop {
             if let $pattern = people::event($desk).await? {
@@ -150,16 +153,16 @@ async fn taken_work_goes_to_another_and_comes_back_by_name(
     let supervisor = floor.client.supervisor();
     let (id, epoch) = people::taken(client, ana, "taken").await?;
     supervisor.requeue_conversation(floor.requeue(&id)).await?;
-    let gone = hears!(ana, DeskEvent::Gone(gone) => gone);
+    let gone = next_event!(ana, DeskEvent::Gone(gone) => gone);
     assert_eq!(gone.conversation_id, id);
     assert!(gone.reason.contains("mia, zu langsam"), "{gone:?}");
     let failed = ana.reply(&id, epoch, "Einen Moment").await;
-    let failed = failed.expect_err("ana speaks for us no more");
+    let failed = failed.expect_err("ana is no longer the assignee");
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
     assert_eq!(failed.draft.as_deref(), Some("Einen Moment"));
     let offered = people::offer(ben).await?;
     let done = ben.accept(&offered).await?;
-    assert_eq!(done.conversation_id, id, "ana is not asked again");
+    assert_eq!(done.conversation_id, id, "the conversation goes to ben, not back to ana");
 
     let to_ana = api::FloorServiceTransferConversationRequest {
         conversation_id: id.clone(),
@@ -169,17 +172,17 @@ async fn taken_work_goes_to_another_and_comes_back_by_name(
         ..Default::default()
     };
     supervisor.transfer_conversation(to_ana).await?;
-    drop(hears!(ben, DeskEvent::Gone(gone) => gone));
+    drop(next_event!(ben, DeskEvent::Gone(gone) => gone));
     let offered = people::offer(ana).await?;
     let done = ana.accept(&offered).await?;
     assert_eq!(done.conversation_id, id);
-    let held = hears!(ana, DeskEvent::Held(held) => held);
+    let held = next_event!(ana, DeskEvent::Held(held) => held);
     let notes: Vec<&str> = held.notes.iter().map(|note| note.text.as_str()).collect();
     assert_eq!(notes, ["zu langsam", "sie kennt den Kunden"]);
     let owned = supervisor
         .assign_conversation(floor.assign(&id, "ben"))
         .await;
-    assert_eq!(reason(owned), ErrorReason::WrongState, "it is ana's");
+    assert_eq!(reason(owned), ErrorReason::WrongState, "the conversation is assigned to ana");
     Ok(id)
 }
 
@@ -203,7 +206,7 @@ async fn an_act_without_a_reason_or_on_the_wrong_state_is_refused(
         ..Default::default()
     };
     let released = supervisor.release_conversation(release).await;
-    assert_eq!(reason(released), ErrorReason::WrongState, "it is sound");
+    assert_eq!(reason(released), ErrorReason::WrongState, "the conversation is not quarantined");
     let first = api::RequeueConversationRequest {
         request_id: floor.client.request_id(),
         ..floor.requeue("c1-999999999")
@@ -228,7 +231,7 @@ async fn a_paused_queue_offers_nothing_until_it_goes_on(
         queue: "quick".to_owned(),
         ..opening("waits", "Guten Tag")
     };
-    // Ana has work, so that ben is asked. He lets the offer lapse, so that it waits again.
+    // Ana is busy, so the offer goes to Ben. He lets it expire, which requeues the conversation.
     let id = client.customer().open(waiting).await?.conversation_id;
     people::offer(ben).await?;
     let said = floor
@@ -236,7 +239,7 @@ async fn a_paused_queue_offers_nothing_until_it_goes_on(
         .await?;
     assert_eq!(said.code, Some(0), "{}", said.talk);
     assert!(said.talk.contains("Wartung bis 12 Uhr"), "{}", said.talk);
-    until("an offer that lapses into a paused queue", || async {
+    until("an expired offer to return to the paused queue", || async {
         let shown = floor.json("queue list").await.unwrap_or_default();
         let queues = shown["queues"].as_array().cloned().unwrap_or_default();
         let quick = queues.into_iter().find(|queue| queue["queue"] == "quick");
@@ -283,7 +286,7 @@ async fn an_agent_who_is_set_not_ready_sees_who_did_it(
     let supervisor = floor.client.supervisor();
     supervisor.set_agent_intent(floor.set(false)).await?;
     let own = loop {
-        let own = hears!(ana, DeskEvent::Agent(own) => own);
+        let own = next_event!(ana, DeskEvent::Agent(own) => own);
         if !own.set_by.is_empty() {
             break own;
         }
@@ -293,7 +296,7 @@ async fn an_agent_who_is_set_not_ready_sees_who_did_it(
         ("mia", "neues Produkt")
     );
     let explained = floor.run("agent explain ana").await?;
-    let sentence = "mia set ana not ready";
+    let sentence = "mia set ana to not ready";
     assert!(explained.out.contains(sentence), "{}", explained.out);
     assert!(
         explained
@@ -310,7 +313,7 @@ async fn an_agent_who_is_set_not_ready_sees_who_did_it(
     };
     ana.set_intent(intent).await?;
     let refused = supervisor.set_agent_intent(floor.set(true)).await;
-    assert_eq!(reason(refused), ErrorReason::NotAllowed, "her own choice");
+    assert_eq!(reason(refused), ErrorReason::NotAllowed, "a supervisor cannot override an agent's own not-ready status");
     let shown = floor.json("agent show ana").await?;
     assert_eq!(shown["agent"]["intent"]["reason"], "Mittag");
     assert_eq!(shown["agent"]["setBy"], "");
@@ -335,7 +338,7 @@ async fn an_agent_is_shown_in_the_group_of_now_with_who_did_it(
     assert_ne!(mistyped.code, Some(0));
     assert!(mistyped.talk.contains("\"tests\""), "{}", mistyped.talk);
     let back = floor
-        .run("agent move ana --back --yes --reason ruhig")
+        .run("agent move ana --reset --yes --reason ruhig")
         .await?;
     assert_eq!(back.code, Some(0), "{}", back.talk);
     let shown = floor.json("agent show ana").await?;
@@ -356,9 +359,9 @@ async fn the_command_line_explains_and_asks_for_yes(
     let id = people::open(client, "explained", "Guten Tag").await?;
     let explained = floor.run(&format!("conversation explain {id}")).await?;
     for sentence in [
-        "It waits in queue desk at place 1 of 1",
-        "In its own cell fra-c1 nobody who may serve it is free for it.",
-        "It needs skill help 1, language de 3; 2 agents of the plan may serve it, of whom 2 are logged in to cell fra-c1.",
+        "Waiting in queue desk at position 1 of 1",
+        "In its home cell fra-c1, no eligible agent is available.",
+        "It requires skill help 1, language de 3; 2 agents eligible, 2 logged in to cell fra-c1.",
         "not ready: Mittag",
         "not ready: Schulung, set by mia",
         "try: antiphon agent list",
@@ -371,7 +374,7 @@ async fn the_command_line_explains_and_asks_for_yes(
     }
     let act = format!("conversation assign {id} --to-agent ben --reason jetzt");
     let unasked = floor.run(&act).await?;
-    assert_eq!(unasked.code, Some(2), "nobody is there to ask");
+    assert_eq!(unasked.code, Some(2), "there is no terminal to confirm on");
     assert!(unasked.talk.contains("try: the same command with --yes"));
     let act = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
     let busy = floor.run(&act).await?;
@@ -391,9 +394,9 @@ async fn the_command_line_explains_and_asks_for_yes(
     let kept = floor.run(&act).await?;
     assert_eq!(kept.code, Some(0), "{}", kept.talk);
     let explained = floor.run(&format!("conversation explain {id}")).await?;
-    let sentence = "It waits for ben alone, as somebody asked.";
+    let sentence = "It is waiting in ben's personal queue.";
     assert!(explained.out.contains(sentence), "{}", explained.out);
-    let receipt = "waits for ben alone";
+    let receipt = "placed in ben's personal queue";
     assert!(explained.out.contains(receipt), "{}", explained.out);
     assert!(explained.out.contains("er weiss mehr"), "{}", explained.out);
     let act = format!("conversation requeue {id} --yes --reason doch nicht");

@@ -1,6 +1,7 @@
-//! Damage: files of a node that does not run, changed as a bad disk changes them.
-//! Promise: what is changed is a part that was written: what is only reserved is left alone.
-//! Not here: when (`faults`), whether it is found (the product).
+//! File corruption faults: damages the files of a stopped node the way a failing disk would.
+//!
+//! Only written data is modified. Preallocated space at the end of a file is left alone. The
+//! `faults` module decides when to corrupt a file, and the server is expected to detect it.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -10,11 +11,13 @@ use anyhow::{Context as _, ensure};
 
 use crate::scenario::Kept;
 
-/// Turns a bit over in the middle of what is written. It is none of a zero, which may stand between two frames: no checksum covers
-/// those, and nothing reads them.
+/// Flips one bit near the middle of the written data in the newest file of the given kind.
+///
+/// Zero bytes are skipped, because they may be padding between two frames, which is never read and
+/// is not covered by a checksum.
 ///
 /// # Errors
-/// When there is no such file, or it is empty.
+/// Fails if there is no such file or the file is empty.
 pub fn flip(data: &Path, kept: Kept) -> anyhow::Result<()> {
     let path = newest(data, kept)?;
     let mut bytes = std::fs::read(&path)?;
@@ -27,10 +30,10 @@ pub fn flip(data: &Path, kept: Kept) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Takes the second half of what is written away.
+/// Truncates the newest file of the given kind to half of its written length.
 ///
 /// # Errors
-/// When there is no such file, or it is empty.
+/// Fails if there is no such file or the file is empty.
 pub fn shorten(data: &Path, kept: Kept) -> anyhow::Result<()> {
     let path = newest(data, kept)?;
     let half = written(&std::fs::read(&path)?) / 2;
@@ -41,17 +44,20 @@ pub fn shorten(data: &Path, kept: Kept) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a node says that has found a file of this kind damaged, whatever becomes of it. The word alone would not do: every new node
-/// says that it mends what is "missing or damaged".
+/// Returns the text that a node logs when it detects corruption in a file of this kind, whether or
+/// not it can repair the file.
+///
+/// A single keyword would not be specific enough, because every new node also logs that it is
+/// repairing missing or corrupt data.
 pub fn told_by(kept: Kept) -> &'static str {
     match kept {
-        Kept::Log => "of the log is damaged",
+        Kept::Log => "write-ahead log is damaged",
         Kept::Snapshot => ".snap is damaged",
-        Kept::Archive => "closed conversations are damaged",
+        Kept::Archive => "archived conversations are damaged",
     }
 }
 
-/// Bytes up to the last one that is not zero.
+/// Returns the length of `bytes` without trailing zeros.
 fn written(bytes: &[u8]) -> usize {
     bytes
         .iter()
@@ -59,7 +65,7 @@ fn written(bytes: &[u8]) -> usize {
         .map_or(0, |last| last + 1)
 }
 
-/// The file of a kind that was changed last.
+/// Returns the most recently modified file of the given kind.
 fn newest(data: &Path, kept: Kept) -> anyhow::Result<PathBuf> {
     let (folder, ending) = match kept {
         Kept::Log => ("log", "wal"),
@@ -71,7 +77,7 @@ fn newest(data: &Path, kept: Kept) -> anyhow::Result<PathBuf> {
     found.retain(|path| path.extension().is_some_and(|is| is == ending));
     let changed = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
     let newest = found.into_iter().max_by_key(changed);
-    newest.with_context(|| format!("no {kept:?} in {}", data.display()))
+    newest.with_context(|| format!("no {kept:?} file found in {}", data.display()))
 }
 
 fn files(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -89,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_damaged_and_what_is_reserved_is_not() {
+    fn corrupts_written_data_but_not_preallocated_space() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         std::fs::create_dir(&log).unwrap();
@@ -106,11 +112,11 @@ mod tests {
 
         shorten(dir.path(), Kept::Log).unwrap();
         assert_eq!(std::fs::read(&path).unwrap().len(), 50);
-        assert!(flip(dir.path(), Kept::Archive).is_err(), "there is none");
+        assert!(flip(dir.path(), Kept::Archive).is_err(), "there is no archive file to corrupt");
     }
 
     #[test]
-    fn zeros_between_two_frames_are_passed_over() {
+    fn flip_skips_zero_padding_between_frames() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("log")).unwrap();
         let path = dir.path().join("log/0000000001.wal");

@@ -1,6 +1,7 @@
-//! Disks: a file system of its own for each node, in memory, that can be full and can lose its power.
-//! Promise: with the power goes what was not synced, and nothing else; a disk is gone when its guard is dropped.
-//! Not here: when that happens (`faults`).
+//! Per-node disks: an in-memory ext4 file system that can be filled up or can lose power.
+//!
+//! A power loss discards exactly the data that was not synced. The disk is unmounted when its
+//! `Disk` is dropped. The `faults` module decides when these faults happen.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -12,53 +13,57 @@ use anyhow::{Context as _, bail};
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::ioctl::{Opcode, Setter, opcode};
 
-/// All disks of this program begin so; then comes the process that mounted them.
+/// Name prefix of every mount that the harness creates. It is followed by the ID of the process
+/// that mounted it.
 pub(crate) const SOURCE: &str = "antiphon-chaos-";
-/// What makes the file system.
+/// The program that creates the file system.
 const MAKE: &str = "mkfs.ext4";
-/// Few large files: little room goes to what describes them.
+/// The bytes-per-inode ratio. A node has few, large files, so little space is needed for inodes.
 const BYTES_PER_FILE: &str = "65536";
-/// Everything is written at once: nothing is done in the background later.
+/// Options that initialize the whole file system up front, so that no background initialization
+/// runs later.
 const MADE_WHOLE: &str = "lazy_itable_init=0,lazy_journal_init=0";
-/// What fills a disk: reserved, and written byte by byte.
+/// The two files that fill a disk. The first is preallocated, and the second is written until the
+/// disk is full.
 const FILLERS: [&str; 2] = ["filler", "filler-rest"];
-/// So much is written.
+/// Free space that is filled by writing instead of by preallocation.
 const REST_BYTES: u64 = 1024 * 1024;
-/// It is written in pieces.
+/// The buffer that is written repeatedly to fill the remaining space.
 static PIECE: [u8; 64 * 1024] = [0; 64 * 1024];
-/// `EXT4_IOC_SHUTDOWN`: the file system ends at once.
+/// `EXT4_IOC_SHUTDOWN`: shuts the file system down immediately.
 const SHUT_DOWN: Opcode = opcode::read::<u32>(b'X', 125);
-/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: nothing more is written, not even its journal.
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: shuts down without flushing any data, not even the ext4 journal.
 const WRITE_NOTHING: u32 = 2;
 
-/// The disk of one node, mounted where its data is.
+/// The disk of one node, mounted at the node's data directory.
 pub struct Disk {
-    /// The node's folder, in memory: the image is in it, beside what is no data of the node.
+    /// The node's directory, on a tmpfs. It contains the disk image and the node's files outside
+    /// its data directory.
     home: PathBuf,
     mib: u64,
-    /// How often it has lost its power.
+    /// Number of simulated power losses so far.
     losses: u32,
 }
 
-/// Why there can be none; nothing where there can.
+/// Returns the reason why disks cannot be created on this machine, or `None` if they can.
 pub fn missing() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
-        return Some("it needs root, to mount a disk".to_owned());
+        return Some("mounting a disk requires root".to_owned());
     }
     let mut make = Command::new(MAKE);
     let asked = make.arg("-V").stdout(Stdio::null()).stderr(Stdio::null());
     let is_there = asked.status().is_ok() && Path::new("/dev/loop-control").exists();
-    (!is_there).then(|| format!("it needs `{MAKE}` and loop devices, to make a disk"))
+    (!is_there).then(|| format!("creating a disk requires `{MAKE}` and loop devices"))
 }
 
 impl Disk {
-    /// One of so many MiB for the node whose folder this is.
+    /// Creates and mounts a disk of `mib` MiB for the node whose directory is `home`.
     ///
     /// # Errors
-    /// When it cannot be made or mounted.
+    /// Fails if the file system cannot be created or mounted.
     pub fn mount(home: &Path, mib: u64) -> anyhow::Result<Self> {
         std::fs::create_dir_all(home)?;
-        // The image and, when the power is lost, a copy of it.
+        // Leave room for the image and for the copy that is made on a power loss.
         let size = format!("size={}m", 2 * mib + 64);
         let source = format!("{SOURCE}{}", std::process::id());
         let memory = ["-t", "tmpfs", "-o", &size, &source].map(OsStr::new);
@@ -68,7 +73,8 @@ impl Disk {
             mib,
             losses: 0,
         };
-        // Else other nodes, which have mounts of their own, would keep what is unmounted here.
+        // Without shared propagation, nodes in other mount namespaces would keep a disk mounted
+        // after it is unmounted here.
         run("mount", [OsStr::new("--make-shared"), home.as_os_str()])?;
         File::create(disk.image())?.set_len(mib * 1024 * 1024)?;
         let image = disk.image();
@@ -85,12 +91,12 @@ impl Disk {
         .map(OsStr::new);
         run(MAKE, how.into_iter().chain([image.as_os_str()]))?;
         disk.attach()?;
-        // A node's folder is empty at first.
+        // A new node expects an empty data directory.
         std::fs::remove_dir(disk.data().join("lost+found"))?;
         Ok(disk)
     }
 
-    /// How large it is.
+    /// Returns the size of the disk in MiB.
     pub fn mib(&self) -> u64 {
         self.mib
     }
@@ -113,18 +119,20 @@ impl Disk {
         )
     }
 
-    /// The machine loses its power, and has it again: what was not synced is gone. Its process should be dead.
+    /// Simulates a power loss: discards all unsynced data and remounts the disk. The node's process
+    /// should already be dead.
     ///
     /// # Errors
-    /// When the file system cannot be ended, or not be mounted again.
+    /// Fails if the file system cannot be shut down or remounted.
     pub fn lose_power(&mut self) -> anyhow::Result<()> {
         let data = self.data();
-        shut_down(&File::open(&data)?).context("the disk cannot lose its power")?;
+        shut_down(&File::open(&data)?).context("cannot shut down the file system")?;
         unmount(&data);
         let before = self.image();
         self.losses += 1;
         let after = self.image();
-        // The kernel may still hold the old one, which takes nothing more.
+        // Mount a copy, because the kernel may still hold the old image, which no longer accepts
+        // writes.
         let copy = [
             OsStr::new("--sparse=always"),
             before.as_os_str(),
@@ -135,29 +143,30 @@ impl Disk {
         self.attach()
     }
 
-    /// Fills it to the last byte.
+    /// Fills the disk to the last byte.
     ///
     /// # Errors
-    /// When the files that fill it cannot be made.
+    /// Fails if the filler files cannot be created.
     pub fn fill(&self) -> anyhow::Result<()> {
         let [reserved, rest] = FILLERS.map(|name| File::create(self.data().join(name)));
         let (reserved, mut rest) = (reserved?, rest?);
         let room = fstatvfs(&reserved)?;
         let free = room.f_bavail * room.f_frsize;
         if free > REST_BYTES {
-            // Whoever writes meanwhile may have been faster: what is left is written all the same.
+            // This can fail if the node writes concurrently. The loops below fill the remaining
+            // space either way.
             let _most = fallocate(&reserved, FallocateFlags::empty(), 0, free - REST_BYTES);
         }
-        // Pieces, then what is left of the last one, byte by byte.
+        // Write whole chunks, then single bytes.
         while rest.write_all(&PIECE).is_ok() {}
         while rest.write_all(&PIECE[..1]).is_ok() {}
         Ok(())
     }
 
-    /// Makes room again.
+    /// Frees the space that `fill` used.
     ///
     /// # Errors
-    /// When the files that fill it cannot be removed.
+    /// Fails if the filler files cannot be removed.
     pub fn free(&self) -> anyhow::Result<()> {
         for name in FILLERS {
             match std::fs::remove_file(self.data().join(name)) {
@@ -177,10 +186,10 @@ impl Drop for Disk {
 }
 
 pub(crate) fn unmount(dir: &Path) {
-    // Lazily: a process that was killed a moment ago may still be on its way out.
+    // Unmount lazily, because a process that was just killed may still be exiting.
     let unmount = Command::new("umount").arg("-l").arg(dir).status();
     if !unmount.is_ok_and(|status| status.success()) {
-        eprintln!("{} was not unmounted", dir.display());
+        eprintln!("failed to unmount {}", dir.display());
     }
 }
 
@@ -188,7 +197,7 @@ fn run<'w>(program: &str, words: impl IntoIterator<Item = &'w OsStr>) -> anyhow:
     let mut command = Command::new(program);
     command.args(words).stdin(Stdio::null());
     let said = command.output();
-    let said = said.with_context(|| format!("there is no `{program}`"))?;
+    let said = said.with_context(|| format!("cannot run `{program}`"))?;
     if !said.status.success() {
         bail!("{program}: {}", String::from_utf8_lossy(&said.stderr));
     }
@@ -197,10 +206,10 @@ fn run<'w>(program: &str, words: impl IntoIterator<Item = &'w OsStr>) -> anyhow:
 
 #[expect(
     unsafe_code,
-    reason = "a file system is ended without a last write by this call alone, and no safe one exists for it"
+    reason = "this ioctl is the only way to shut down a file system without flushing, and it has no safe wrapper"
 )]
 fn shut_down(folder: &File) -> io::Result<()> {
-    // SAFETY: the kernel reads a `__u32` for EXT4_IOC_SHUTDOWN, which it does not keep.
+    // SAFETY: for `EXT4_IOC_SHUTDOWN` the kernel reads one `__u32` and does not retain the pointer.
     unsafe { rustix::ioctl::ioctl(folder, Setter::<SHUT_DOWN, u32>::new(WRITE_NOTHING)) }?;
     Ok(())
 }
@@ -212,9 +221,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn with_the_power_goes_what_was_not_synced_and_nothing_else() {
+    fn power_loss_discards_only_unsynced_data() {
         if let Some(why) = missing() {
-            eprintln!("not tried: {why}");
+            eprintln!("skipped: {why}");
             return;
         }
         let prefix = format!("{SOURCE}{}-", std::process::id());
@@ -236,7 +245,7 @@ mod tests {
 
         disk.fill().unwrap();
         let full = File::create(disk.data().join("more")).unwrap();
-        assert!(full.write_all_at(&PIECE, 0).is_err(), "it is full");
+        assert!(full.write_all_at(&PIECE, 0).is_err(), "the disk should be full");
         disk.free().unwrap();
         full.write_all_at(&PIECE, 0).unwrap();
     }

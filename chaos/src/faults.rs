@@ -1,7 +1,8 @@
-//! Faults: what is done to processes and links.
-//! Promise: a fault is done to whoever had that part before the first one came; a node that was killed on purpose is
-//! told from one that ended by itself.
-//! Not here: when (`run`).
+//! Fault injection: applies faults to node processes, network links, clocks and disks.
+//!
+//! Roles such as "leader" refer to the node that had the role before the first fault of the round.
+//! A node that was killed on purpose is distinguished from one that crashed. The `run` module
+//! schedules the faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,27 +16,27 @@ use crate::gear::Gear;
 use crate::ground::Ground;
 use crate::scenario::{Scenario, What, Who};
 
-/// A hundredth in millionths.
+/// Parts per million in one percent.
 const PERCENT_PPM: f64 = 10_000.0;
 
-/// So many lines of a node's log tell why it ended.
+/// Number of trailing log lines that are reported as the reason for a crash.
 const LAST_LINES: usize = 4;
 
-/// Who has which part, by the number of the node.
+/// The node index for each role that a scenario can name.
 #[derive(Debug, Clone, Copy)]
 pub struct Cast {
-    /// Leads the cell.
+    /// The leader of the cell at the start of the round.
     pub leader: usize,
-    /// Comes next.
+    /// The node after the leader, in index order.
     pub follower: usize,
-    /// Comes after that.
+    /// The node after `follower`, in index order.
     pub other: usize,
-    /// Leads the cell now.
+    /// The current leader of the cell.
     pub present: usize,
 }
 
 impl Cast {
-    /// With this leader among so many nodes.
+    /// Assigns roles in a cluster of `nodes` nodes with the given leader.
     pub fn of(leader: usize, nodes: usize) -> Self {
         Self {
             leader,
@@ -46,40 +47,41 @@ impl Cast {
     }
 }
 
-/// Nodes under faults.
+/// A running cluster and the state of the faults that were applied to it.
 pub struct Stage<'g> {
-    /// The processes.
+    /// The node processes.
     pub cluster: LocalCluster,
-    /// What their machines have: gone after the processes.
+    /// The clock and disk of each node. Declared after `cluster` so that they are dropped after the
+    /// processes.
     gear: Vec<Gear>,
     ground: &'g Ground,
     scenario: &'g Scenario,
-    /// Killed, and not started again.
+    /// Nodes that were killed and not restarted.
     down: BTreeSet<usize>,
     frozen: BTreeSet<usize>,
-    /// Without power.
+    /// Nodes that are powered off.
     dark: BTreeSet<usize>,
-    /// Ended by themselves.
+    /// Nodes whose process exited unexpectedly.
     ended: BTreeSet<usize>,
-    /// Their disk has failed, or a file of theirs was damaged: they may end.
+    /// Nodes that had a disk failure or a corrupted file, and are therefore allowed to exit.
     harmed: BTreeSet<usize>,
-    /// What each node said that ended by itself, also of those that run again.
+    /// Every unexpected exit, including those of nodes that were restarted later.
     crashes: Vec<Crash>,
-    /// What each node said that was given up or taken out, by its name.
+    /// The name and log of each node that was replaced or removed.
     past: Vec<(String, String)>,
 }
 
-/// A node whose process ended though nobody killed it.
+/// An unexpected exit of a node process.
 #[derive(Debug, Clone)]
 pub struct Crash {
-    /// Its name, and the last thing that it said.
+    /// The node's name and its last log lines.
     pub said: String,
-    /// Its disk had failed, or a file was damaged.
+    /// Whether the node had a disk failure or a corrupted file.
     pub is_harmed: bool,
 }
 
 impl<'g> Stage<'g> {
-    /// Nodes that all run.
+    /// Wraps a cluster in which all nodes are running.
     pub fn new(
         cluster: LocalCluster,
         (ground, gear): (&'g Ground, Vec<Gear>),
@@ -100,7 +102,7 @@ impl<'g> Stage<'g> {
         }
     }
 
-    /// The nodes of a part.
+    /// Returns the indexes of the nodes that a selector refers to.
     pub fn nodes(&self, who: &Who, cast: Cast) -> Vec<usize> {
         match who {
             Who::Leader => vec![cast.leader],
@@ -120,10 +122,11 @@ impl<'g> Stage<'g> {
             .collect()
     }
 
-    /// Does it.
+    /// Applies one fault.
     ///
     /// # Errors
-    /// When a process does not run that should, or cannot be started; when a disk or file is not there.
+    /// Fails if a process is unexpectedly not running or cannot be started, or if a required disk
+    /// or file is missing.
     pub async fn apply(&mut self, what: &What, cast: Cast) -> anyhow::Result<()> {
         self.look_for_crashes();
         match what {
@@ -140,7 +143,7 @@ impl<'g> Stage<'g> {
                 self.break_links(what, cast);
                 Ok(())
             }
-            // Nothing is broken by them.
+            // These are operator commands, not faults. See `run::operator`.
             What::Drain { .. } | What::Resume { .. } => Ok(()),
             _ => {
                 if what.harms_disk() {
@@ -215,7 +218,7 @@ impl<'g> Stage<'g> {
         Ok(())
     }
 
-    /// Clock and disk.
+    /// Applies a clock or disk fault.
     fn break_machine(&self, what: &What, cast: Cast) -> anyhow::Result<()> {
         for at in what
             .whom()
@@ -272,7 +275,7 @@ impl<'g> Stage<'g> {
         }
     }
 
-    /// What is done to whom, for the timeline.
+    /// Describes a fault and its target nodes for the timeline.
     pub fn told(&self, what: &What, cast: Cast) -> String {
         let names = |who: &Who| {
             let nodes = self.nodes(who, cast);
@@ -284,35 +287,36 @@ impl<'g> Stage<'g> {
         };
         match what {
             What::Kill { node } => format!("killed: {}", names(node)),
-            What::PowerOff { node } => format!("without power: {}", names(node)),
+            What::PowerOff { node } => format!("powered off: {}", names(node)),
             What::Start { node } => format!("started: {}", names(node)),
             What::Replace { node } => format!("replaced: {}", names(node)),
-            What::ReplaceSite { node } => format!("whole site replaced: {}", names(node)),
-            What::Add { node } => format!("a node joins beside: {}", names(node)),
-            What::Remove { node } => format!("taken out for good: {}", names(node)),
-            What::Drain { node } => format!("to be empty: {}", names(node)),
-            What::Resume { node } => format!("to serve again: {}", names(node)),
+            What::ReplaceSite { node } => format!("site replaced: {}", names(node)),
+            What::Add { node } => format!("node added at the site of: {}", names(node)),
+            What::Remove { node } => format!("removed: {}", names(node)),
+            What::Drain { node } => format!("draining: {}", names(node)),
+            What::Resume { node } => format!("resuming: {}", names(node)),
             What::Freeze { node } => format!("frozen: {}", names(node)),
-            What::Wake { node: Who::All } => "woken: whoever was frozen".to_owned(),
-            What::Wake { node } => format!("woken: {}", names(node)),
+            What::Wake { node: Who::All } => "unfrozen: all frozen nodes".to_owned(),
+            What::Wake { node } => format!("unfrozen: {}", names(node)),
             What::Isolate { node } => format!("isolated: {}", names(node)),
-            What::Cut { from, to } => format!("cut: {} to {}", names(from), names(to)),
-            What::Spoil { from, to, .. } => format!("bad link: {}, {}", names(from), names(to)),
-            What::Mend => "links mended".to_owned(),
-            What::Clock { node, shift_s } => format!("clock {shift_s} s: {}", names(node)),
-            What::SlowSync { node, by_ms } => format!("syncs {by_ms} ms slower: {}", names(node)),
+            What::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
+            What::Spoil { from, to, .. } => format!("link degraded: {}, {}", names(from), names(to)),
+            What::Mend => "links restored".to_owned(),
+            What::Clock { node, shift_s } => format!("clock shifted by {shift_s} s: {}", names(node)),
+            What::SlowSync { node, by_ms } => format!("syncs delayed by {by_ms} ms: {}", names(node)),
             What::FailSync { node, times } => format!("{times} syncs fail: {}", names(node)),
             What::Fill { node } => format!("disk full: {}", names(node)),
-            What::Free { node } => format!("disk has room: {}", names(node)),
+            What::Free { node } => format!("disk space freed: {}", names(node)),
             What::Flip { node, file } => format!("bit flipped in {file:?}: {}", names(node)),
-            What::Shorten { node, file } => format!("{file:?} cut short: {}", names(node)),
+            What::Shorten { node, file } => format!("{file:?} truncated: {}", names(node)),
         }
     }
 
-    /// Everything is as it was: links, processes.
+    /// Reverts all faults: restores links, clocks and disks, unfreezes processes and restarts
+    /// killed nodes.
     ///
     /// # Errors
-    /// When a process cannot be started.
+    /// Fails if a process cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
         self.ground.mend();
         for gear in &self.gear {
@@ -327,26 +331,26 @@ impl<'g> Stage<'g> {
         Ok(())
     }
 
-    /// What each node said, by its name, also of those that are no more.
+    /// Returns the name and log of every node, including nodes that were replaced or removed.
     pub fn logs(&self) -> Vec<(String, String)> {
         let nodes = self.cluster.nodes.iter().enumerate();
         let present = nodes.map(|(at, node)| (node.name.clone(), self.cluster.said(at)));
         self.past.iter().cloned().chain(present).collect()
     }
 
-    /// Keeps what a node said that will be no more.
+    /// Saves the log of a node that is about to be replaced or removed.
     fn remember(&mut self, at: usize) {
         let name = self.cluster.nodes[at].name.clone();
         self.past.push((name, self.cluster.said(at)));
     }
 
-    /// Nodes whose process ended though nobody killed it.
+    /// Returns all unexpected process exits so far.
     pub fn crashed(&mut self) -> Vec<Crash> {
         self.look_for_crashes();
         self.crashes.clone()
     }
 
-    /// Takes note of processes that have ended by themselves: later faults may start them again.
+    /// Records processes that exited unexpectedly, before a later fault restarts them.
     fn look_for_crashes(&mut self) {
         for at in 0..self.cluster.nodes.len() {
             let is_known = self.down.contains(&at) || self.ended.contains(&at);
@@ -366,14 +370,14 @@ impl<'g> Stage<'g> {
         }
     }
 
-    /// Nodes that can be asked: all but those that ended by themselves.
+    /// Returns the indexes of all nodes except those that exited unexpectedly.
     pub fn alive(&self) -> Vec<usize> {
         let nodes = 0..self.cluster.nodes.len();
         nodes.filter(|at| !self.ended.contains(at)).collect()
     }
 
-    /// A node is given up with all that it had, and a new one is there. Where a whole site is replaced, an operator's command
-    /// does the rest.
+    /// Discards a node with all its data and starts a new one. When a whole site is replaced, an
+    /// operator command completes the replacement.
     async fn replace(&mut self, at: usize, what: &What) -> anyhow::Result<()> {
         self.light(at);
         self.remember(at);
@@ -389,7 +393,7 @@ impl<'g> Stage<'g> {
         Ok(())
     }
 
-    /// Takes a node out; the last one that was added has its number from then on.
+    /// Removes a node from the cluster. The most recently added node takes over its index.
     async fn remove(&mut self, at: usize) -> anyhow::Result<()> {
         self.remember(at);
         self.cluster.remove(at).await?;
@@ -409,7 +413,7 @@ impl<'g> Stage<'g> {
         Ok(())
     }
 
-    /// A machine that has power again has its links again.
+    /// Reconnects the links of a node that was powered off.
     fn light(&mut self, at: usize) {
         if self.dark.remove(&at) {
             self.ground.connect(at);
@@ -427,9 +431,9 @@ impl<'g> Stage<'g> {
         let name = &self.cluster.nodes[at].name;
         let pid = self.cluster.pid(at).and_then(|pid| i32::try_from(pid).ok());
         let Some(pid) = pid.and_then(Pid::from_raw) else {
-            bail!("{name} does not run");
+            bail!("{name} is not running");
         };
-        kill_process(pid, signal).with_context(|| format!("{name} takes no signal"))
+        kill_process(pid, signal).with_context(|| format!("cannot send a signal to {name}"))
     }
 
     fn pairs(&self, from: &Who, to: &Who, cast: Cast) -> Vec<(usize, usize)> {

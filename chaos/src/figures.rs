@@ -1,6 +1,7 @@
-//! Figures: what a run is measured by, from what clients did and when faults came.
-//! Promise: pure: the same history and the same moments give the same figures.
-//! Not here: whether they are good enough (`report`), what must hold of a history (`sim::judge`).
+//! Computes the metrics of a run from the client call history and the fault timeline.
+//!
+//! All functions are pure: the same history and timeline give the same metrics. The `report` module
+//! compares them with the scenario's limits, and the checker in `sim` validates the history itself.
 
 mod cluster;
 
@@ -14,7 +15,7 @@ use crate::scenario::Scenario;
 
 pub use cluster::{Emptied, emptied, leaders_changed, patience_off_percent, went_on};
 
-/// Figures that a bound may name.
+/// Names of the metrics that a scenario can set a limit on.
 pub const NAMES: &[&str] = &[
     "lost",
     "duplicates",
@@ -47,68 +48,73 @@ pub const NAMES: &[&str] = &[
     "patience_off_percent",
 ];
 
-/// The name under which whoever reads all at the end is recorded.
+/// Client name under which the final reads of all conversations are recorded.
 pub const READER: &str = "reader";
-/// What processes take to answer on a machine that is not idle.
+/// Minimum grace period, which allows for process response time on a busy machine.
 const GRACE_LEAST_US: u64 = 20_000;
-/// When something was done, and to whom.
+/// The timeline of one round of faults. Times are in microseconds on the clock of the call history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Round {
-    /// The first fault.
+    /// When injection of the first fault started.
     pub began_us: u64,
-    /// It was done: a call that began later began after it.
+    /// When injection of the first fault finished. A call that starts later is certain to follow
+    /// the fault.
     pub done_us: u64,
-    /// The links were mended, where a site was isolated.
+    /// When the links were restored, if a site was isolated.
     pub mended_us: Option<u64>,
-    /// The last thing was done that heals.
+    /// When the last recovery action was applied.
     pub healed_us: Option<u64>,
-    /// The next round begins, or the load ends.
+    /// When the next round starts or the load ends.
     pub ended_us: u64,
-    /// The site that was isolated.
+    /// The site that was isolated, if any.
     pub isolated: Option<String>,
 }
 
 impl Round {
-    /// Whether a moment lies between the first fault and the last thing that heals.
+    /// Returns true if `at_us` is between the first fault and the last recovery action.
     fn is_broken_at(&self, at_us: u64) -> bool {
         (self.began_us..self.healed_us.unwrap_or(self.ended_us)).contains(&at_us)
     }
 }
 
-/// What the run was.
+/// The timeline of a whole run.
 #[derive(Debug, Clone, Default)]
 pub struct Course {
-    /// The load was complete.
+    /// When all clients were connected and the load was at its full level.
     pub loaded_us: u64,
-    /// Each round of faults.
+    /// The rounds of faults, in order.
     pub rounds: Vec<Round>,
-    /// A call that was under way at a fault and comes back within this was answered before it.
+    /// A call that was in flight during a fault and returns within this time counts as answered
+    /// before the fault.
     pub grace_us: u64,
-    /// Sites whose clients a fault touches by itself.
+    /// Sites whose clients are directly affected by a fault.
     pub touched: BTreeSet<String>,
-    /// Nodes whose disks have failed a sync.
+    /// The injected sync failures.
     pub unsynced: Vec<Unsynced>,
-    /// Nodes of which a file was damaged, each with the words by which it would say so.
+    /// Nodes that had a file corrupted, each with the log text that shows that it detected the
+    /// corruption.
     pub damaged: BTreeSet<(String, &'static str)>,
-    /// How each attempt to empty a node ended.
+    /// The outcome of each attempt to drain a node.
     pub emptied: Vec<Emptied>,
-    /// How long the place of a customer who has left is kept, by the floor plan.
+    /// The configured abandon timeout: how long a disconnected customer keeps their queue position.
     pub gone_us: u64,
 }
 
-/// A node whose disk has failed a sync.
+/// A sync failure that was injected on a node's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsynced {
-    /// Its name.
+    /// The name of the node.
     pub node: String,
-    /// When that was.
+    /// When the failure was injected.
     pub from_us: u64,
-    /// Its process was ended, and may begin anew.
+    /// When the node's process was next killed or started. After that, the node may participate
+    /// again.
     pub until_us: u64,
 }
 
 impl Course {
-    /// What is known before it begins. A message may cross to the farthest site twice, there and back.
+    /// Creates the initial timeline for a scenario. The grace period allows for two round trips to
+    /// the most distant site.
     pub fn of(scenario: &Scenario) -> Self {
         let sites = 0..scenario.sites.len();
         let pairs = sites
@@ -124,7 +130,7 @@ impl Course {
         }
     }
 
-    /// A node's disk fails a sync.
+    /// Records that a sync failure was injected on a node.
     pub fn fails_sync(&mut self, node: &str, at_us: u64) {
         self.unsynced.push(Unsynced {
             node: node.to_owned(),
@@ -133,7 +139,7 @@ impl Course {
         });
     }
 
-    /// A node's process is ended or started.
+    /// Records that a node's process was killed or started.
     pub fn begins_anew(&mut self, node: &str, at_us: u64) {
         for known in self.unsynced.iter_mut().filter(|it| it.node == node) {
             known.until_us = known.until_us.min(at_us);
@@ -141,38 +147,38 @@ impl Course {
     }
 }
 
-/// How long a client tries a call, nanoseconds.
+/// How long a client retries a call, in nanoseconds.
 const BUDGET_NS: u64 = client::CALL_BUDGET_DEFAULT.as_nanos() as u64;
 
-/// How long it took until each conversation was served again, milliseconds.
+/// Distribution of the time until each conversation was served again, in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Served {
-    /// Half of them.
+    /// The median.
     pub p50: f64,
-    /// Of a hundred, ninety-nine.
+    /// The 99th percentile.
     pub p99: f64,
-    /// The last one.
+    /// The maximum.
     pub max: f64,
-    /// How many, rounds times conversations.
+    /// Number of samples: one per conversation and round.
     pub conversations: usize,
-    /// How many were not, before the round ended.
+    /// Number of samples in which the conversation was not served again before the round ended.
     pub never: usize,
 }
 
-/// A conversation as its customer has it.
+/// One conversation from its customer's point of view.
 struct Story<'c> {
     site: &'c str,
-    /// What its customer did after it was open, as it ended.
+    /// The customer's sends and reads after the conversation was opened, with their outcomes.
     calls: Vec<&'c Call>,
 }
 
-/// All conversations of customers.
+/// The call history of each customer whose conversation is tracked through the faults.
 pub struct Stories<'c> {
     by_customer: BTreeMap<&'c str, Story<'c>>,
 }
 
 impl<'c> Stories<'c> {
-    /// Of a history.
+    /// Groups a call history by customer.
     pub fn of(calls: &'c [Call]) -> Self {
         let mut by_customer = BTreeMap::<&str, Story<'_>>::new();
         for call in calls {
@@ -191,7 +197,7 @@ impl<'c> Stories<'c> {
         Self { by_customer }
     }
 
-    /// How long it took until each was served again.
+    /// Measures how long it took until each conversation in the given scope was served again.
     pub fn served(&self, course: &Course, whose: Whose) -> Served {
         let mut times = Vec::new();
         let mut never = 0;
@@ -224,8 +230,8 @@ impl<'c> Stories<'c> {
         }
     }
 
-    /// Waiting conversations that stood at another place in their line, against the others, after a round, or in none
-    /// though no agent had taken them.
+    /// Counts waiting conversations whose relative queue position changed during a round, or that
+    /// left the queue without being accepted by an agent.
     pub fn order_changed(&self, course: &Course) -> usize {
         let rounds = course.rounds.iter();
         rounds.map(|round| self.order_changed_in(round)).sum()
@@ -239,7 +245,7 @@ impl<'c> Stories<'c> {
             let before = story.place_before(round.began_us);
             let calls = story.calls.iter().copied();
             let mut reads = calls.filter(|call| call.op == "read" && call.outcome == Outcome::Ok);
-            // The last one: by then every fault of the round has had its effect.
+            // Use the last read, because by then every fault of the round has taken effect.
             let after = reads.rfind(|call| at(call) > round.began_us && at(call) <= round.ended_us);
             if let (Some(before), Some(after)) = (before, after)
                 && (is_over(after) || !is_in_hand(after, before))
@@ -255,26 +261,27 @@ impl<'c> Stories<'c> {
     }
 }
 
-/// Whose time is measured, and from when on.
+/// Selects which customers a recovery time is measured for, and when the measurement starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Whose {
-    /// All but those at a site that was cut off, from the fault on.
+    /// All customers except those at an isolated site, measured from the fault.
     Connected,
-    /// Those alone, from the mending of the links on.
+    /// Only customers at an isolated site, measured from when the links are restored.
     CutOff,
-    /// All, from the last thing on that heals.
+    /// All customers, measured from the last recovery action.
     AllOnceHealed,
 }
 
 impl<'c> Story<'c> {
-    /// The last read before a moment that showed a place in line.
+    /// Returns the last read before `at_us` that showed a queue position.
     fn place_before(&self, at_us: u64) -> Option<&'c Call> {
         let is_before = |call: &Call| call.return_ns.is_some_and(|ns| ns / 1_000 < at_us);
         let mut calls = self.calls.iter().copied();
         calls.rfind(|call| is_place(call) && is_before(call))
     }
 
-    /// When the first call came back that shows service after a moment; to whoever had a place in line, one that shows it.
+    /// Returns when the first successful call after `from_us` returned. For a customer who was
+    /// queued, a read only counts if it shows a queue position or an assigned agent.
     fn served(
         &self,
         (from_us, until_us): (u64, u64),
@@ -300,12 +307,13 @@ impl<'c> Story<'c> {
     }
 }
 
-/// Whether a read shows that the conversation has ended.
+/// Returns true if a read shows that the conversation has ended.
 fn is_over(call: &Call) -> bool {
     call.value["ended"].as_bool().unwrap_or(false)
 }
 
-/// Whether a read shows a conversation in line that had a place before, or with an agent who has taken it since.
+/// Returns true if a previously queued conversation is still queued or has since been accepted by
+/// an agent. Calls other than reads always pass.
 fn is_in_hand(call: &Call, before: &Call) -> bool {
     let epoch = |call: &Call| call.value["epoch"].as_u64().unwrap_or(0);
     call.op != "read" || place(call) > 0 || epoch(call) > epoch(before)
@@ -319,7 +327,7 @@ fn place(call: &Call) -> u64 {
     call.value["position"].as_u64().unwrap_or(0)
 }
 
-/// How many stand elsewhere in the order after than in the order before.
+/// Counts the entries whose rank differs between the `(before, after)` queue positions.
 fn moved(places: Vec<(u64, u64)>) -> usize {
     let mut before: Vec<usize> = (0..places.len()).collect();
     let mut after = before.clone();
@@ -332,32 +340,34 @@ fn moved(places: Vec<(u64, u64)>) -> usize {
         .count()
 }
 
-/// What kind of customer that is and at which site, by the name: `talk-fra-12`. None of anybody else.
+/// Parses a client name such as `talk-fra-12` into the customer kind and site. Returns `None` for
+/// clients that are not customers.
 fn customer(client: &str) -> Option<(&str, &str)> {
     let mut parts = client.split('-');
     let (kind, site) = (parts.next()?, parts.next()?);
     matches!(kind, "talk" | "wait" | "loyal" | "pass" | "leave").then_some((kind, site))
 }
 
-/// The site of a customer whose conversation is followed through the faults; those who pass by, or leave the line, come and go.
+/// Returns the site of a customer whose conversation is tracked through the faults. Short-lived
+/// `pass` and `leave` customers are not tracked.
 fn site_of(client: &str) -> Option<&str> {
     customer(client)
         .filter(|(kind, _)| !matches!(*kind, "pass" | "leave"))
         .map(|(_, site)| site)
 }
 
-/// What was acknowledged and what stands in the last reads.
+/// The result of comparing acknowledged messages with the final reads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub acknowledged: usize,
-    /// Those that a last read lacks.
+    /// Number of acknowledged messages that are missing from a final read.
     pub lost: usize,
-    /// Messages that a last read shows twice.
+    /// Number of duplicate messages in the final reads.
     pub duplicates: usize,
 }
 
-/// Holds what was acknowledged against the last reads.
+/// Compares the acknowledged messages with the final reads.
 pub fn kept(calls: &[Call]) -> Kept {
     let mut acknowledged = BTreeMap::<&str, BTreeSet<&str>>::new();
     let mut reads = BTreeMap::<&str, Vec<&Value>>::new();
@@ -399,7 +409,8 @@ pub fn kept(calls: &[Call]) -> Kept {
     kept
 }
 
-/// Owner epochs of a conversation in which more than one agent was told to speak, or did.
+/// Counts the owner epochs in which more than one agent was assigned to a conversation or acted on
+/// it.
 pub fn double_owners(calls: &[Call]) -> usize {
     let mut owners = BTreeMap::<(&str, u64), BTreeSet<&str>>::new();
     for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
@@ -416,19 +427,23 @@ pub fn double_owners(calls: &[Call]) -> usize {
     owners.values().filter(|agents| agents.len() > 1).count()
 }
 
-/// Acts in an owner epoch that had passed, and were done.
+/// Counts actions with a stale owner epoch that succeeded.
 pub fn late_accepted(calls: &[Call]) -> usize {
     let is_late = |call: &&Call| call.op == "late" && call.outcome == Outcome::Ok;
     calls.iter().filter(is_late).count()
 }
 
-/// Messages of customers that ended without a word of what became of them, though one before it in the same round had: that
-/// one may have been on its way when nobody could answer any more, and whoever writes later is to be told.
+/// Counts customer messages that ended with an unknown outcome, excluding each customer's first one
+/// in a round.
+///
+/// The first message may have been in flight when the fault occurred. Later messages must get a
+/// definite answer.
 pub fn left_in_doubt(calls: &[Call], course: &Course) -> usize {
     in_doubt(calls, course, |_| true)
 }
 
-/// The same of first messages alone, those of new conversations; none where all were begun, so that nobody had to be told.
+/// Like `left_in_doubt`, but only for calls that open a conversation. Returns `None` if no such
+/// call failed during a fault, because then nothing was tested.
 pub fn opens_in_doubt(calls: &[Call], course: &Course) -> Option<usize> {
     let is_open = |call: &Call| call.op == "open";
     let is_not_begun = |call: &Call| is_open(call) && call.outcome != Outcome::Ok;
@@ -453,7 +468,7 @@ fn in_doubt(calls: &[Call], course: &Course, is_such: impl Fn(&Call) -> bool) ->
     course.rounds.iter().map(in_round).sum()
 }
 
-/// Whether something was written and nobody of the cluster has said what became of it.
+/// Returns true if the call is a write for which the cluster reported no definite outcome.
 fn is_in_doubt(call: &Call) -> bool {
     let reason = call.value["reason"].as_str().unwrap_or_default();
     let says_nothing = matches!(reason, "" | "OUTCOME_UNKNOWN" | "UNREACHABLE" | "TIMED_OUT");
@@ -461,7 +476,7 @@ fn is_in_doubt(call: &Call) -> bool {
     is_written && call.outcome == Outcome::Unknown && says_nothing
 }
 
-/// The site at which a customer or an agent sits.
+/// Returns the site where a customer or agent is located.
 fn seat_of(client: &str) -> Option<&str> {
     match customer(client) {
         Some((_, site)) => Some(site),
@@ -469,7 +484,8 @@ fn seat_of(client: &str) -> Option<&str> {
     }
 }
 
-/// What clients of an isolated site were told to be done, later than what was under way.
+/// Counts writes that were acknowledged to clients of an isolated site, excluding those already in
+/// flight when the isolation started.
 pub fn minority_accepted(calls: &[Call], course: &Course) -> usize {
     let is_accepted = |round: &Round, call: &&Call| {
         let site = seat_of(&call.client);
@@ -486,7 +502,8 @@ pub fn minority_accepted(calls: &[Call], course: &Course) -> usize {
         .sum()
 }
 
-/// Reads by customers that were asked for between the first fault of a round and the last healing, and not answered.
+/// Counts failed reads that started between the first fault of a round and its last recovery
+/// action.
 pub fn reads_failed(calls: &[Call], course: &Course) -> usize {
     let is_failed = |round: &Round, call: &&Call| {
         let is_then = round.is_broken_at(call.call_ns / 1_000);
@@ -498,8 +515,8 @@ pub fn reads_failed(calls: &[Call], course: &Course) -> usize {
         .sum()
 }
 
-/// Of a hundred calls that customers and agents made once everybody was there, how many were not done. Those of a site that was
-/// cut off while they were under way count for nothing.
+/// Returns the percentage of customer and agent calls that failed once the load was at its full
+/// level. Calls that overlap an isolation of the client's site are excluded.
 pub fn calls_failed_percent(calls: &[Call], course: &Course) -> Option<f64> {
     let ended_us = course.rounds.last()?.ended_us;
     let is_asked = |call: &&Call| {
@@ -510,7 +527,8 @@ pub fn calls_failed_percent(calls: &[Call], course: &Course) -> Option<f64> {
             && !is_cut_off(call, course)
     };
     let asked: Vec<&Call> = calls.iter().filter(is_asked).collect();
-    // An agent may be told that the customer has left meanwhile: that is an answer.
+    // An agent's call may be refused because the customer has left in the meantime. That is a valid
+    // response.
     let is_failed = |call: &&&Call| match call.outcome {
         Outcome::Ok => false,
         Outcome::Refused => customer(&call.client).is_some(),
@@ -520,7 +538,7 @@ pub fn calls_failed_percent(calls: &[Call], course: &Course) -> Option<f64> {
     (!asked.is_empty()).then(|| failed as f64 * 100.0 / asked.len() as f64)
 }
 
-/// Whether a client's site was cut off while a call was under way.
+/// Returns true if the client's site was isolated while the call was in flight.
 fn is_cut_off(call: &Call, course: &Course) -> bool {
     let site = seat_of(&call.client);
     let returned_us = call.return_ns.unwrap_or(call.call_ns + BUDGET_NS) / 1_000;
@@ -531,7 +549,8 @@ fn is_cut_off(call: &Call, course: &Course) -> bool {
     })
 }
 
-/// How much longer the slowest hundredth of messages took under faults than before, at sites that no fault touches.
+/// Returns the ratio of p99 send latency during the faults to p99 before them, at sites that no
+/// fault affects directly.
 pub fn elsewhere_p99_ratio(calls: &[Call], course: &Course) -> Option<f64> {
     let began_us = course.rounds.first()?.began_us;
     let ended_us = course.rounds.last()?.ended_us;
@@ -541,7 +560,7 @@ pub fn elsewhere_p99_ratio(calls: &[Call], course: &Course) -> Option<f64> {
             site_of(&call.client).is_some_and(|site| !course.touched.contains(site))
         });
         let then = elsewhere.filter(|call| (from_us..to_us).contains(&(call.call_ns / 1_000)));
-        // What was not done took as long as its client has patience.
+        // A failed call counts as having taken the client's whole retry budget.
         let ms = |call: &Call| match call.outcome {
             Outcome::Ok => took_ms(call).unwrap_or(0.0),
             _ => BUDGET_NS as f64 / 1e6,
@@ -555,13 +574,13 @@ pub fn elsewhere_p99_ratio(calls: &[Call], course: &Course) -> Option<f64> {
     Some(quantile(&mut under, 0.99) / quantile(&mut before, 0.99))
 }
 
-/// How long a call took, milliseconds; none where nobody knows.
+/// Returns the latency of a call in milliseconds, or `None` if it never returned.
 pub fn took_ms(call: &Call) -> Option<f64> {
     let ns = call.return_ns?.saturating_sub(call.call_ns);
     Some(ns as f64 / 1e6)
 }
 
-/// The value below which a share of all lies; 0 of nothing.
+/// Returns the nearest-rank quantile of `values` for `share` (0 to 1), or 0 if `values` is empty.
 pub fn quantile(values: &mut [f64], share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
     let rank = (share * values.len() as f64).ceil() as usize;

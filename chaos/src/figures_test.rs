@@ -1,4 +1,4 @@
-//! Figures of made-up histories.
+//! Tests of the run metrics on synthetic call histories.
 
 use serde_json::{Value, json};
 use sim::judge::history::{Call, Outcome};
@@ -13,7 +13,7 @@ use super::watch::{Leads, Look};
 const MS_NS: u64 = 1_000_000;
 const MS_US: u64 = 1_000;
 
-/// A call from and to so many milliseconds, done.
+/// Returns a successful call with the given start and end times in milliseconds.
 fn call(client: &str, op: &'static str, (from_ms, to_ms): (u64, u64)) -> Call {
     Call {
         id: 0,
@@ -36,7 +36,7 @@ fn failed(client: &str, op: &'static str, from_ms: u64) -> Call {
     }
 }
 
-/// One round from 1 to 9 s, of which what came back within 100 ms was answered before.
+/// Returns a timeline with one round from 1 s to 9 s and a grace period of 100 ms.
 fn course() -> Course {
     Course {
         loaded_us: 0,
@@ -52,17 +52,17 @@ fn course() -> Course {
 }
 
 #[test]
-fn a_conversation_is_served_again_when_a_call_after_the_fault_comes_back() {
+fn conversation_is_served_again_by_first_successful_call_after_fault() {
     let calls = [
-        // Answered before the fault, under way when it came.
+        // In flight during the fault, but within the grace period.
         call("talk-fra-0", "send", (990, 1_050)),
-        // Answered while the fault was being done.
+        // Answered while the fault was being injected.
         call("talk-fra-0", "send", (1_005, 1_008)),
         failed("talk-fra-0", "send", 1_060),
         call("talk-fra-0", "send", (2_000, 2_400)),
-        // Under way at the fault, and answered by whoever came after.
+        // In flight during the fault and answered by the new leader.
         call("wait-sha-1", "read", (990, 1_700)),
-        // Never again, as far as this round goes.
+        // Not served again within this round.
         call("talk-sha-2", "send", (900, 950)),
         call("talk-sha-2", "send", (9_500, 9_600)),
     ];
@@ -72,7 +72,7 @@ fn a_conversation_is_served_again_when_a_call_after_the_fault_comes_back() {
 }
 
 #[test]
-fn whoever_was_cut_off_is_measured_from_the_mending_on() {
+fn isolated_customers_are_measured_from_link_restoration() {
     let calls = [
         call("talk-fra-0", "send", (6_000, 6_300)),
         call("talk-sha-1", "send", (1_020, 1_200)),
@@ -97,7 +97,7 @@ fn at_place(client: &str, ms: u64, position: u64) -> Call {
 }
 
 #[test]
-fn who_was_overtaken_in_line_is_found_and_who_moved_up_with_all_others_is_not() {
+fn order_changed_counts_only_relative_position_changes() {
     let before = [("wait-fra-0", 4), ("wait-fra-1", 5), ("wait-fra-2", 6)];
     let reads = |after: [u64; 3]| -> Vec<Call> {
         let earlier = before.iter().map(|(who, place)| at_place(who, 500, *place));
@@ -110,19 +110,19 @@ fn who_was_overtaken_in_line_is_found_and_who_moved_up_with_all_others_is_not() 
     let changed = |calls: &[Call]| Stories::of(calls).order_changed(&course());
     assert_eq!(changed(&reads([4, 5, 6])), 0);
     assert_eq!(changed(&reads([1, 2, 3])), 0, "all moved up");
-    assert_eq!(changed(&reads([5, 4, 6])), 2, "two changed places");
+    assert_eq!(changed(&reads([5, 4, 6])), 2, "two customers swapped positions");
     let ended = Call {
         value: json!({ "position": 0, "ended": true }),
         ..call("wait-fra-2", "read", (3_000, 3_001))
     };
     let calls = [reads([4, 5, 6]), vec![ended.clone()]].concat();
-    assert_eq!(changed(&calls), 1, "one fell out of the line");
+    assert_eq!(changed(&calls), 1, "one customer dropped out of the queue");
     let served = Stories::of(&[ended]).served(&course(), Whose::Connected);
-    assert_eq!(served.never, 1, "who is told that it is over is not served");
+    assert_eq!(served.never, 1, "a read of an ended conversation does not count as service");
 }
 
 #[test]
-fn who_had_a_place_in_line_is_served_by_a_read_that_shows_it_or_by_an_agent() {
+fn queued_customer_is_served_only_if_still_queued_or_assigned() {
     let before = at_place("wait-fra-0", 500, 4);
     let fares = |after: Call| {
         let calls = [before.clone(), after];
@@ -134,7 +134,7 @@ fn who_had_a_place_in_line_is_served_by_a_read_that_shows_it_or_by_an_agent() {
     assert_eq!(
         fares(at_place("wait-fra-0", 2_000, 0)),
         (1, 1),
-        "it can be read, and stands in no line"
+        "the conversation is readable but no longer queued"
     );
     let taken = Call {
         value: json!({ "position": 0, "queue": "desk", "epoch": 1 }),
@@ -144,7 +144,7 @@ fn who_had_a_place_in_line_is_served_by_a_read_that_shows_it_or_by_an_agent() {
 }
 
 #[test]
-fn who_writes_again_without_a_word_of_what_became_of_it_is_left_in_doubt() {
+fn repeated_unknown_outcomes_count_as_in_doubt() {
     let told = |client: &str, from_ms: u64, reason: &str| Call {
         value: json!({ "reason": reason }),
         ..failed(client, "send", from_ms)
@@ -156,7 +156,7 @@ fn who_writes_again_without_a_word_of_what_became_of_it_is_left_in_doubt() {
         told("talk-fra-1", 3_000, "UNREACHABLE"),
         told("talk-fra-1", 4_000, "UNREACHABLE"),
         told("talk-fra-1", 9_500, "UNREACHABLE"),
-        // An agent's.
+        // Agent calls are not counted.
         told("fra-1", 2_000, "UNREACHABLE"),
         told("fra-1", 3_000, "UNREACHABLE"),
     ];
@@ -164,7 +164,7 @@ fn who_writes_again_without_a_word_of_what_became_of_it_is_left_in_doubt() {
 }
 
 #[test]
-fn that_nobody_asked_for_a_new_conversation_is_no_proof_that_all_were_told() {
+fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
     let not_begun = |client: &str, from_ms: u64, reason: &str| Call {
         value: json!({ "reason": reason }),
         ..failed(client, "open", from_ms)
@@ -182,10 +182,10 @@ fn that_nobody_asked_for_a_new_conversation_is_no_proof_that_all_were_told() {
 }
 
 #[test]
-fn a_node_that_was_to_be_empty_is_so_or_somebody_was_told() {
+fn drain_outcomes_follow_exit_codes() {
     let ended = [Some(0), Some(5), Some(6), None].map(Emptied::by);
     let mut course = course();
-    assert_eq!(emptied(&course, |_| true), None, "nobody tried");
+    assert_eq!(emptied(&course, |_| true), None, "no drain was attempted");
     course.emptied = ended.to_vec();
     let count = |how| emptied(&course, |ended| ended == how).unwrap();
     let counts = [Emptied::Done, Emptied::Refused, Emptied::Unclear].map(count);
@@ -193,14 +193,14 @@ fn a_node_that_was_to_be_empty_is_so_or_somebody_was_told() {
 }
 
 #[test]
-fn a_node_that_takes_entries_after_a_failed_sync_is_found() {
+fn detects_node_that_commits_after_failed_sync() {
     let looks = |last: Option<u64>| {
         let look = |(at_ms, committed): (u64, Option<u64>)| Look {
             at_us: at_ms * MS_US,
             node: "fra-n1".to_owned(),
             committed,
         };
-        // What was under way ends, and the process begins anew.
+        // Samples: in-flight commits finish, then the node stalls, then its process restarts.
         let seen = [
             (1_100, Some(4)),
             (2_500, Some(5)),
@@ -220,11 +220,11 @@ fn a_node_that_takes_entries_after_a_failed_sync_is_found() {
     assert_eq!(went_on(&looks(Some(5)), &course), Some(0));
     assert_eq!(went_on(&looks(None), &course), Some(0));
     assert_eq!(went_on(&looks(Some(6)), &course), Some(1));
-    assert_eq!(went_on(&[], &course), None, "nobody looked");
+    assert_eq!(went_on(&[], &course), None, "there are no samples");
 }
 
 #[test]
-fn leaders_are_counted_group_by_group_from_the_first_fault_on() {
+fn leader_changes_are_counted_per_group_from_first_fault() {
     let leads = |group: &str, term: u64, at_ms: u64| Leads {
         at_us: at_ms * MS_US,
         group: group.to_owned(),
@@ -266,7 +266,7 @@ fn last_read(messages: Value) -> Call {
 }
 
 #[test]
-fn what_a_last_read_lacks_is_lost_and_what_it_has_twice_is_a_duplicate() {
+fn final_reads_reveal_lost_and_duplicate_messages() {
     let said = || vec![acknowledged("talk-fra-0", "a"), acknowledged("fra-1", "b")];
     let with = |reads: Vec<Call>| kept(&[said(), reads].concat());
     let of = |lost, duplicates| Kept {
@@ -279,14 +279,14 @@ fn what_a_last_read_lacks_is_lost_and_what_it_has_twice_is_a_duplicate() {
         last_read(json!([[1, "a"], [2, "b"]])),
         last_read(json!([[1, "a"]])),
     ];
-    assert_eq!(with(one_lacks), of(1, 0), "one node lacks it");
+    assert_eq!(with(one_lacks), of(1, 0), "the message is missing on one node");
     let twice = vec![last_read(json!([[1, "a"], [2, "b"], [3, "a"]]))];
     assert_eq!(with(twice), of(0, 1));
-    assert_eq!(with(Vec::new()), of(2, 0), "nobody could read it");
+    assert_eq!(with(Vec::new()), of(2, 0), "no node could read the conversation");
 }
 
 #[test]
-fn two_agents_in_one_owner_epoch_are_found() {
+fn detects_two_agents_in_one_owner_epoch() {
     let accept = |agent: &str, epoch: u64| Call {
         value: json!({ "epoch": epoch }),
         conversation: "c".to_owned(),
@@ -298,7 +298,7 @@ fn two_agents_in_one_owner_epoch_are_found() {
 }
 
 #[test]
-fn late_acts_and_those_of_a_minority_are_counted_when_they_were_done() {
+fn counts_accepted_stale_epoch_and_minority_writes() {
     let mut course = course();
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].mended_us = Some(5_000 * MS_US);
@@ -313,12 +313,12 @@ fn late_acts_and_those_of_a_minority_are_counted_when_they_were_done() {
     assert_eq!(
         minority_accepted(&calls, &course),
         1,
-        "not what was under way, elsewhere, or after the mending"
+        "calls in flight, at other sites or after the links were restored do not count"
     );
 }
 
 #[test]
-fn reads_that_fail_while_something_is_broken_are_counted() {
+fn counts_failed_reads_only_during_fault() {
     let mut course = course();
     course.rounds[0].healed_us = Some(5_000 * MS_US);
     let calls = [
@@ -331,7 +331,7 @@ fn reads_that_fail_while_something_is_broken_are_counted() {
 }
 
 #[test]
-fn sites_that_no_fault_touches_are_compared_with_themselves() {
+fn latency_ratio_compares_unaffected_sites_with_their_baseline() {
     let mut course = course();
     course.touched.insert("sha".to_owned());
     let calls = [
@@ -345,12 +345,12 @@ fn sites_that_no_fault_touches_are_compared_with_themselves() {
     assert_eq!(
         elsewhere_p99_ratio(&calls[1..], &course),
         None,
-        "nothing to compare with"
+        "there is no baseline"
     );
 }
 
 #[test]
-fn a_place_in_line_that_is_given_up_too_soon_or_too_late_is_found() {
+fn detects_early_and_late_abandon_timeouts() {
     let mut course = course();
     course.gone_us = 2_000 * MS_US;
     let gone = |to_ms: u64| call("leave-fra-0", "gone", (1_000, to_ms));
@@ -359,20 +359,20 @@ fn a_place_in_line_that_is_given_up_too_soon_or_too_late_is_found() {
     assert_eq!(off(&[gone(3_000), gone(2_500)]), Some(25.0), "too soon");
     assert_eq!(off(&[gone(4_000), gone(3_000)]), Some(50.0), "too late");
     let kept = |from_ms: u64| failed("leave-fra-0", "gone", from_ms);
-    assert_eq!(off(&[kept(5_000)]), Some(100.0), "never, before the end");
-    assert_eq!(off(&[kept(8_000)]), None, "its time was not over");
+    assert_eq!(off(&[kept(5_000)]), Some(100.0), "never abandoned before the run ended");
+    assert_eq!(off(&[kept(8_000)]), None, "the timeout had not passed yet");
     assert_eq!(off(&[call("talk-fra-0", "send", (1_000, 9_000))]), None);
 }
 
 #[test]
-fn a_quantile_is_a_value_that_was_seen() {
+fn quantile_returns_an_observed_value() {
     assert_eq!(quantile(&mut [3.0, 1.0, 2.0], 0.5), 2.0);
     assert_eq!(quantile(&mut [3.0, 1.0, 2.0], 0.99), 3.0);
     assert_eq!(quantile(&mut [], 0.5), 0.0);
 }
 
 #[test]
-fn calls_of_a_site_that_is_cut_off_count_neither_as_done_nor_as_failed() {
+fn failure_rate_excludes_calls_from_isolated_sites() {
     let mut course = course();
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].mended_us = Some(5_000 * MS_US);
@@ -381,12 +381,12 @@ fn calls_of_a_site_that_is_cut_off_count_neither_as_done_nor_as_failed() {
         call("talk-sha-0", "send", (2_000, 2_100)),
         call("talk-fra-0", "read", (6_000, 6_100)),
         failed("talk-sha-0", "send", 3_000),
-        // Under way while its site was cut off.
+        // In flight while the client's site was isolated.
         failed("pass-fra-0", "send", 900),
         failed("pass-fra-0", "send", 4_000),
-        // Given up long before that.
+        // Timed out long before the client's site was isolated.
         failed("talk-iad-0", "send", 20_000),
-        // Agents': one is told that the customer has left, which is an answer.
+        // Agent calls. One is refused because the customer has left, which is a valid response.
         failed("sha-0", "send", 3_000),
         Call {
             outcome: Outcome::Refused,

@@ -1,6 +1,7 @@
-//! Gear: what one node's machine has that can be made to fail: its clock, the syncing of its files, its disk.
-//! Promise: a node whose scenario breaks none of them runs without.
-//! Not here: when they fail (`faults`), what stands between (`shim`), the disk itself (`disk`).
+//! The parts of a node's machine that can be made to fail: its wall clock, file syncs and disk.
+//!
+//! A node only gets the shim or its own disk if the scenario needs it. The `shim` and `disk`
+//! modules implement the failures, and `faults` triggers them.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use crate::disk::{Disk, SOURCE, unmount};
 use crate::scenario::{Need, Scenario};
 use crate::shim::{Orders, Shim};
 
-/// One node's.
+/// The clock, sync and disk fault controls of one node.
 #[derive(Default)]
 pub struct Gear {
     env: Vec<(String, String)>,
@@ -18,10 +19,10 @@ pub struct Gear {
     disk: Option<Disk>,
 }
 
-/// That of each node of a scenario whose folders are in `dir`.
+/// Creates a `Machine` for each node of the scenario. The node directories are in `dir`.
 ///
 /// # Errors
-/// When the shim cannot be compiled or a disk not be mounted.
+/// Fails if the shim cannot be compiled or a disk cannot be mounted.
 pub fn make(scenario: &Scenario, dir: &Path) -> anyhow::Result<Vec<Gear>> {
     let has_shim = scenario.needs.contains(&Need::Compiler);
     let shim = has_shim.then(|| Shim::compile(dir)).transpose()?;
@@ -42,41 +43,42 @@ pub fn make(scenario: &Scenario, dir: &Path) -> anyhow::Result<Vec<Gear>> {
 }
 
 impl Gear {
-    /// What the node's environment has.
+    /// Returns the environment variables to start the node with.
     pub fn env(&self) -> Vec<(String, String)> {
         self.env.clone()
     }
 
-    /// What stands between the node and its clock and files.
+    /// Returns the control handle of the node's clock and sync shim.
     ///
     /// # Errors
-    /// When the scenario did not ask for it.
+    /// Fails if the scenario did not request the shim.
     pub fn orders(&self) -> anyhow::Result<&Orders> {
         let orders = self.orders.as_ref();
-        orders.context("the scenario must say that it needs the compiler")
+        orders.context("this fault requires `compiler` in the scenario's `needs`")
     }
 
-    /// The node's own disk.
+    /// Returns the node's dedicated disk.
     ///
     /// # Errors
-    /// When the scenario did not ask for it.
+    /// Fails if the scenario did not request dedicated disks.
     pub fn disk(&self) -> anyhow::Result<&Disk> {
         let disk = self.disk.as_ref();
-        disk.context("the scenario must say how large its disks are")
+        disk.context("this fault requires `disk_mib` in the scenario")
     }
 
-    /// The machine has no power for a moment: a disk of its own loses what was not synced.
+    /// Simulates a brief power loss. If the node has a dedicated disk, its unsynced data is lost.
     ///
     /// # Errors
-    /// When the disk cannot be mounted again.
+    /// Fails if the disk cannot be remounted.
     pub fn lose_power(&mut self) -> anyhow::Result<()> {
         self.disk.as_mut().map_or(Ok(()), Disk::lose_power)
     }
 
-    /// Another node, whose folder this is, takes the place of the one that had this: with a new disk, if that one had its own.
+    /// Prepares the machine for a replacement node whose directory is `home`. If the old node had a
+    /// dedicated disk, the new one gets a fresh disk.
     ///
     /// # Errors
-    /// When the disk cannot be mounted.
+    /// Fails if the disk cannot be mounted.
     pub fn pass_on(&mut self, home: &Path) -> anyhow::Result<()> {
         if let Some(disk) = &mut self.disk {
             *disk = Disk::mount(home, disk.mib())?;
@@ -84,10 +86,10 @@ impl Gear {
         Ok(())
     }
 
-    /// Nothing fails any more.
+    /// Clears all clock, sync and disk-full faults.
     ///
     /// # Errors
-    /// When an order cannot be written.
+    /// Fails if the shim's control file cannot be written.
     pub fn heal(&self) -> anyhow::Result<()> {
         if let Some(orders) = &self.orders {
             orders.shift_wall_s(0.0)?;
@@ -101,10 +103,10 @@ impl Gear {
     }
 }
 
-/// Unmounts and removes what earlier runs left behind whose process is gone.
+/// Unmounts and removes the disks and directories of earlier runs whose process no longer exists.
 pub fn sweep() {
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    // What was mounted last lies within what was mounted before.
+    // Unmount in reverse order, because later mounts are nested inside earlier ones.
     for line in mounts.lines().rev() {
         let Some(dir) = line.split(' ').nth(1).map(Path::new) else {
             continue;
@@ -124,7 +126,7 @@ pub fn sweep() {
     }
 }
 
-/// Whether a name is one of ours, of a process that is gone.
+/// Returns true if `name` was created by a harness process that no longer exists.
 fn is_left_behind(name: &str) -> bool {
     let owner = name
         .strip_prefix(SOURCE)
@@ -138,10 +140,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_behind_is_ours_and_of_a_process_that_is_gone() {
+    fn only_names_of_dead_harness_processes_are_stale() {
         let own = std::process::id();
         assert!(!is_left_behind(&format!("antiphon-chaos-{own}-x")));
-        // Above the largest that a kernel gives out.
+        // Larger than any process ID that the kernel assigns.
         assert!(is_left_behind("antiphon-chaos-99999999-x"));
         assert!(is_left_behind("antiphon-chaos-99999999"));
         assert!(!is_left_behind("antiphon-chaos-x"));

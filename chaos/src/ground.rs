@@ -1,7 +1,9 @@
-//! The ground: where nodes and clients of a scenario run: each in a network of its own, or all on loopback.
-//! Promise: one network for each node, one for the clients of each site, one for whoever watches, which no fault
-//! touches; all is gone when the ground is dropped.
-//! Not here: the processes (`cluster`), what is done to them (`faults`).
+//! The network that a scenario runs in: either separate network namespaces joined by a simulated
+//! WAN, or loopback.
+//!
+//! Each node has a namespace, the clients of each site share one, and the observer has one that no
+//! fault affects. Everything is removed when the `TestNetwork` is dropped. Processes are managed by
+//! `cluster` and faults by `faults`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -10,21 +12,22 @@ use crate::outlet::Outlet;
 use crate::scenario::Scenario;
 use crate::wan::{Counts, End, Link, Namespace, Switch};
 
-/// The clients of a site have this number in its network.
+/// Host number of the clients in each site's subnet.
 const CLIENTS: u8 = 200;
-/// Whoever watches has a network of this number.
+/// Subnet number of the observer.
 const WATCH: u8 = 250;
 
-/// Where a scenario runs. Fields are dropped in this order: what lives in a namespace before the namespace.
+/// The network of one scenario run. Field order matters: threads in a namespace must be dropped
+/// before the namespace.
 pub struct Ground {
-    /// Clients of each site.
+    /// The client runtime of each site.
     pub outlets: Vec<Outlet>,
-    /// Whoever watches.
+    /// The observer's runtime, which is used for monitoring and final reads.
     pub watch: Outlet,
     wide: Option<Wide>,
 }
 
-/// Networks of their own, and the switch between them.
+/// The network namespaces and the switch that connects them.
 struct Wide {
     switch: Switch,
     nodes: Vec<Namespace>,
@@ -34,10 +37,10 @@ struct Wide {
 }
 
 impl Ground {
-    /// Namespaces with the links of a scenario.
+    /// Creates namespaces connected by the links that the scenario describes.
     ///
     /// # Errors
-    /// Without root, namespaces or TUN devices.
+    /// Fails without root, network namespaces or TUN devices.
     pub fn wide(scenario: &Scenario) -> anyhow::Result<Self> {
         let wide = Wide::make(scenario)?;
         let outlet = |namespace: &Namespace, seed| Outlet::start(Some(namespace.path()), seed);
@@ -50,10 +53,10 @@ impl Ground {
         })
     }
 
-    /// Everything on loopback.
+    /// Runs everything on the loopback interface.
     ///
     /// # Errors
-    /// When a thread cannot be started.
+    /// Fails if a thread cannot be started.
     pub fn narrow(scenario: &Scenario) -> anyhow::Result<Self> {
         let seeds = scenario.seed + 1..;
         let outlets = scenario.sites.iter().zip(seeds);
@@ -66,7 +69,7 @@ impl Ground {
         })
     }
 
-    /// Where the nodes run, in their order.
+    /// Returns the placement of each node, in node index order.
     pub fn places(&self, scenario: &Scenario) -> Vec<Place> {
         let place = |at: usize| {
             let namespace = self.wide.as_ref().map(|wide| &wide.nodes[at]);
@@ -84,7 +87,7 @@ impl Ground {
         (0..scenario.node_count()).map(place).collect()
     }
 
-    /// Where a command runs that asks all nodes.
+    /// Returns the placement for commands that must reach all nodes.
     pub fn watch_place(&self) -> Place {
         let wide = self.wide.as_ref();
         Place {
@@ -93,12 +96,12 @@ impl Ground {
         }
     }
 
-    /// What became of all packets; none where there is no switch.
+    /// Returns the packet counters of the switch, or `None` on loopback.
     pub fn counts(&self) -> Option<Counts> {
         self.wide.as_ref().map(|wide| wide.switch.counts())
     }
 
-    /// Changes both directions between two sites, or the nodes of two sites.
+    /// Applies `change` to the link of each given pair of endpoints.
     fn change(&self, pairs: impl Iterator<Item = (End, End)>, change: impl Fn(&mut Link)) {
         let Some(wide) = &self.wide else { return };
         for (from, to) in pairs {
@@ -108,26 +111,26 @@ impl Ground {
         }
     }
 
-    /// What one node sends to another is changed; not what comes back.
+    /// Changes the link from one node to another. The reverse direction is not affected.
     pub fn change_link(&self, from: usize, to: usize, change: impl Fn(&mut Link)) {
         let Some(wide) = &self.wide else { return };
         let pair = (wide.node_end(from), wide.node_end(to));
         self.change(std::iter::once(pair), change);
     }
 
-    /// The site of a node, its clients included, reaches nobody else and is reached by nobody else.
+    /// Cuts all links between the node's site, including its clients, and the other sites.
     pub fn isolate(&self, node: usize) {
         let Some(wide) = &self.wide else { return };
         self.cut_off(&wide.site_ends(node));
     }
 
-    /// A node hears nobody and is heard by nobody: no end of a connection reaches the other side.
+    /// Cuts all links of one node, so that not even a connection reset reaches its peers.
     pub fn silence(&self, node: usize) {
         let Some(wide) = &self.wide else { return };
         self.cut_off(&[wide.node_end(node)]);
     }
 
-    /// A node has its links as the scenario has them.
+    /// Restores a node's links to the scenario's settings.
     pub fn connect(&self, node: usize) {
         let Some(wide) = &self.wide else { return };
         for (pair, link) in wide.around(&[wide.node_end(node)]) {
@@ -141,7 +144,7 @@ impl Ground {
         self.change(links.map(|(pair, _)| pair), |link| link.is_cut = true);
     }
 
-    /// All links are as the scenario has them.
+    /// Restores all links to the scenario's settings.
     pub fn mend(&self) {
         let Some(wide) = &self.wide else { return };
         for ((from, to), link) in &wide.links {
@@ -149,7 +152,7 @@ impl Ground {
         }
     }
 
-    /// All links are open and take no time: what is still to be read is read at once.
+    /// Removes all delay, loss and cuts from every link, so that the final reads are fast.
     pub fn calm(&self) {
         let Some(wide) = &self.wide else { return };
         for ((from, to), _) in &wide.links {
@@ -210,7 +213,8 @@ impl Wide {
         }
     }
 
-    /// The links between these ends and all others, as the scenario has them, but for those of whoever watches.
+    /// Returns the scenario's settings for the links between `inside` and all other endpoints
+    /// except the observer.
     fn around(&self, inside: &[End]) -> impl Iterator<Item = ((End, End), Link)> {
         let watch = self.watch_end();
         let links = self.links.iter().copied();
@@ -224,7 +228,8 @@ impl Wide {
         self.switch.ends()[node]
     }
 
-    /// Nodes and clients at the site of a node. As many sites have clients as there are, and nodes stand there by turns.
+    /// Returns the endpoints of all nodes and clients at the node's site. Every site has one client
+    /// endpoint, and nodes are assigned to sites round-robin.
     fn site_ends(&self, node: usize) -> Vec<End> {
         let (sites, watch) = (self.clients.len(), self.watch_end());
         let ends = self.switch.ends().iter().copied();

@@ -1,7 +1,15 @@
-//! Real processes of the product under real faults, and what their clients saw of it.
-//! Promise: a run starts its own cluster in networks of its own, breaks it by a schedule, mends it, reads everything
-//! back at every node and has it judged by the rules of `sim`; nothing of it outlives the run.
-//! Not here: faults that need no real machine (`sim`), what must hold (`sim::invariants`, `antiphon verify`).
+//! Chaos test harness: runs real server processes under real faults and checks what their clients
+//! observed.
+//!
+//! A run (`run`) starts its own cluster (`cluster`) in private network namespaces (`network`,
+//! `wan`) and generates customer and agent traffic (`load`). It injects the faults of a `scenario`
+//! on schedule (`faults`, `machine`, `damage`), reverts them, and reads every conversation back
+//! from every node. The checker in `sim` then validates the call history, `metrics` measures it,
+//! and `report` compares the results with the scenario's limits. No process, mount or namespace
+//! outlives the run.
+//!
+//! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
+//! `sim::invariants` and by `antiphon verify`.
 
 #[path = "../../crates/cli/src/bench/cluster.rs"]
 pub mod cluster;

@@ -1,6 +1,7 @@
-//! `chaos`: runs scenarios of the scorecard and says what held.
-//! Promise: exit code 0 when every floor that could be tried was met, 1 when one was not, 2 when nothing could be run.
-//! Not here: how a scenario runs (`run`).
+//! The `chaos` command: runs fault scenarios and reports which limits were met.
+//!
+//! The exit code is 0 if every scenario that ran met its required limits, 1 if any did not, and 2
+//! if no scenario could run. See the `run` module for the steps of a scenario.
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Debug, Parser)]
-#[command(about = "Runs real clusters under real faults")]
+#[command(about = "Runs fault injection scenarios against real clusters")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -25,32 +26,32 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Lists the scenarios by row.
+    /// Lists the scenarios by scorecard row.
     List,
-    /// Measures the switch itself: round trips of packets over one link, the same both ways.
+    /// Measures round-trip times over one symmetric link of the simulated WAN.
     Wan {
-        /// The delay in one direction, milliseconds.
+        /// One-way delay in milliseconds.
         #[arg(long, default_value_t = 80.0)]
         delay_ms: f64,
-        /// What a packet may take longer, milliseconds.
+        /// Maximum random extra delay per packet, in milliseconds.
         #[arg(long, default_value_t = 0.0)]
         jitter_ms: f64,
-        /// Of a hundred packets, so many are lost.
+        /// Percentage of packets to drop.
         #[arg(long, default_value_t = 0.0)]
         loss_percent: f64,
-        /// How many, one each 20 ms.
+        /// Number of packets to send, one every 20 ms.
         #[arg(long, default_value_t = 500)]
         packets: usize,
     },
-    /// Runs some, by name or file (.toml), or `all`.
+    /// Runs the given scenarios.
     Run {
-        /// Which.
+        /// Scenario names, paths of .toml files, or `all`.
         #[arg(required = true)]
         names: Vec<String>,
         #[command(flatten)]
         how: How,
     },
-    /// Runs all that this machine and user can run, and says which it skipped.
+    /// Runs every scenario that this machine and user can run, and lists the skipped ones.
     All {
         #[command(flatten)]
         how: How,
@@ -59,25 +60,26 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct How {
-    /// The program under test; without it the `antiphon` beside this program.
+    /// The server binary to test. Defaults to `antiphon` in the same directory as this program.
     #[arg(long, value_name = "PATH")]
     antiphon: Option<PathBuf>,
-    /// What is said; without it the sample of the tests.
+    /// Files with the dialogues that clients send. Defaults to the sample in tests/data.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     dialogues: Vec<PathBuf>,
-    /// Where report.json, history.jsonl and plot.svg go; of several scenarios the last two in a folder of each.
+    /// Output directory for report.json, history.jsonl and plot.svg. With several scenarios, the
+    /// last two go into a subdirectory per scenario.
     #[arg(long, value_name = "DIR", default_value = "chaos-out")]
     out: PathBuf,
-    /// With less load and for a shorter time.
+    /// Runs a shorter version with less load.
     #[arg(long)]
     smoke: bool,
-    /// So many rounds of faults instead of those of the scenario.
+    /// Overrides the scenario's number of fault rounds.
     #[arg(long)]
     rounds: Option<u32>,
-    /// Loss, jitter, clients and what is drawn come from this instead of the scenario's seed.
+    /// Overrides the scenario's seed for packet loss, jitter, clients and fault order.
     #[arg(long)]
     seed: Option<u64>,
-    /// Without networks of their own, as where namespaces are missing.
+    /// Runs on loopback without network namespaces.
     #[arg(long)]
     process_level: bool,
 }
@@ -124,7 +126,8 @@ fn measure(link: wan::Link, packets: usize) -> anyhow::Result<ExitCode> {
     let back = took.len();
     let mut at = |share| quantile(&mut took, share);
     println!(
-        "{back} of {packets} came back: p1 {:.2} ms, p50 {:.2} ms, p90 {:.2} ms, p99 {:.2} ms, max {:.2} ms",
+        "{back} of {packets} packets returned: p1 {:.2} ms, p50 {:.2} ms, p90 {:.2} ms, p99 \
+         {:.2} ms, max {:.2} ms",
         at(0.01),
         at(0.5),
         at(0.9),
@@ -143,11 +146,11 @@ fn run_all(scenarios: Vec<Scenario>, how: &How) -> anyhow::Result<ExitCode> {
     wan::sweep();
     gear::sweep();
     let has_not = match how.process_level {
-        true => Some("it was asked for the process level alone".to_owned()),
+        true => Some("--process-level was given".to_owned()),
         false => wan::is_possible().err().map(|why| format!("{why:#}")),
     };
     if let Some(why) = &has_not {
-        eprintln!("processes on loopback only, without links of a WAN: {why}");
+        eprintln!("running on loopback without a simulated WAN: {why}");
     }
     let options = Options {
         antiphon: std::fs::canonicalize(antiphon)?,
@@ -166,7 +169,7 @@ fn run_all(scenarios: Vec<Scenario>, how: &How) -> anyhow::Result<ExitCode> {
         let ended = runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = told_to_end() => bail!("told to end: everything that was started is gone"),
+                () = told_to_end() => bail!("interrupted; all started processes were stopped"),
                 row = one(&scenario, &options, (how, has_not.as_deref(), single)) => row,
             }
         });
@@ -179,7 +182,7 @@ fn run_all(scenarios: Vec<Scenario>, how: &How) -> anyhow::Result<ExitCode> {
     Ok(verdict(&rows))
 }
 
-/// Until somebody asks this process to end, in either way.
+/// Waits for SIGINT or SIGTERM.
 async fn told_to_end() {
     let terminate = signal(SignalKind::terminate());
     let terminated = async {
@@ -219,23 +222,23 @@ async fn one(
     let mut ran = match run(scenario, options).await {
         Ok(ran) => ran,
         Err(error) => {
-            // A cluster that cannot be started or filled keeps no promise.
+            // A cluster that fails to start or to accept the load counts as a failed scenario.
             let mut row = Row::begun(scenario);
             row.violations_seen
-                .push(format!("it could not be run: {error:#}"));
+                .push(format!("the scenario failed to run: {error:#}"));
             row.violations = 1;
-            row.floor_missed.push("it could not be run".to_owned());
+            row.floor_missed.push("the scenario failed to run".to_owned());
             return Ok(row);
         }
     };
     if has_not.is_some() {
-        let short = "processes on loopback, without the delays of a WAN".to_owned();
+        let short = "ran on loopback, without WAN delays".to_owned();
         ran.row.short_of.push(short);
     }
     if how.smoke {
         ran.row
             .short_of
-            .push("with less load, and for a shorter time".to_owned());
+            .push("smoke run, with less load and a shorter duration".to_owned());
     }
     let folder = match single {
         true => how.out.clone(),
@@ -245,10 +248,10 @@ async fn one(
     Ok(ran.row)
 }
 
-/// What this machine lacks for a scenario.
+/// Returns the prerequisite of the scenario that this machine lacks, if any.
 fn missing(scenario: &Scenario, has_not: Option<&str>) -> Option<String> {
     scenario.needs.iter().find_map(|need| match need {
-        Need::Namespaces => has_not.map(|why| format!("it needs network namespaces: {why}")),
+        Need::Namespaces => has_not.map(|why| format!("requires network namespaces: {why}")),
         Need::Mount => chaos::disk::missing(),
         Need::Compiler => chaos::shim::missing(),
     })
@@ -285,10 +288,10 @@ fn summary(rows: &[Row]) {
             row.goal_missed.is_empty(),
         ) {
             (false, _, _) => format!("skipped: {}", row.skipped),
-            (true, false, _) => format!("FLOOR NOT MET: {}", row.floor_missed.join("; ")),
-            (true, true, false) => format!("floor met, goal not: {}", row.goal_missed.join("; ")),
-            (true, true, true) if row.has_goal => "floor and goal met".to_owned(),
-            (true, true, true) => "floor met, there is no goal".to_owned(),
+            (true, false, _) => format!("REQUIREMENTS NOT MET: {}", row.floor_missed.join("; ")),
+            (true, true, false) => format!("requirements met, goal missed: {}", row.goal_missed.join("; ")),
+            (true, true, true) if row.has_goal => "requirements and goal met".to_owned(),
+            (true, true, true) => "requirements met, no goal set".to_owned(),
         };
         println!("{:>3}  {:<20} {is}", row.row, row.name);
     }

@@ -1,7 +1,8 @@
-//! Outlets: threads on which clients live, each in the network of its machine.
-//! Promise: a connection that a client of an outlet dials begins in the outlet's namespace; the thread ends when the
-//! outlet is dropped.
-//! Not here: the namespaces (`wan`), what clients do (`load`).
+//! Client runtimes: threads that run simulated clients inside a network namespace.
+//!
+//! Every connection that a client opens originates in its runtime's namespace. The thread stops
+//! when the `ClientRuntime` is dropped. Namespaces are created by `wan`, and client behavior is in
+//! `load`.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::wan;
 
-/// A thread with a runtime of its own.
+/// A dedicated thread with its own Tokio runtime.
 pub struct Outlet {
     env: Env,
     stop: Option<oneshot::Sender<()>>,
@@ -26,10 +27,11 @@ pub struct Outlet {
 }
 
 impl Outlet {
-    /// Starts one, in the namespace at a path or, without one, in that of the program.
+    /// Starts a runtime in the network namespace at the given path, or in the current namespace if
+    /// there is none.
     ///
     /// # Errors
-    /// When the thread cannot be started, or may not enter the namespace.
+    /// Fails if the thread cannot be started or cannot enter the namespace.
     pub fn start(namespace: Option<PathBuf>, seed: u64) -> anyhow::Result<Self> {
         let (stop, stopped) = oneshot::channel();
         let (told, handle) = std::sync::mpsc::sync_channel(1);
@@ -43,11 +45,11 @@ impl Outlet {
                 }
             };
             let _nobody = told.send(Ok(runtime.handle().clone()));
-            // Dropped or told: both are the end.
+            // Stop when the sender either signals or is dropped.
             let _ended = runtime.block_on(stopped);
             runtime.shutdown_background();
         })?;
-        let handle = handle.recv().context("an outlet ended at once")??;
+        let handle = handle.recv().context("the client thread exited during startup")??;
         Ok(Self {
             env: env(handle, seed),
             stop: Some(stop),
@@ -55,17 +57,18 @@ impl Outlet {
         })
     }
 
-    /// What clients on it use of the outside.
+    /// Returns the platform environment for clients on this runtime.
     pub fn env(&self) -> &Env {
         &self.env
     }
 
-    /// Where its tasks run.
+    /// Returns the executor that runs this runtime's tasks.
     pub fn lane(&self) -> &Lane {
         &self.env.edge
     }
 
-    /// The same for a client whose caller lives elsewhere: its connections are dialled and kept here.
+    /// Returns client dependencies that open and drive connections on this runtime, for a client
+    /// that is called from another thread.
     pub fn seams(&self) -> Seams {
         let (dialling, spawning) = (self.env.edge.clone(), self.env.edge.clone());
         let ids = self.env.random.fork();
@@ -103,7 +106,7 @@ fn begin(namespace: Option<PathBuf>) -> io::Result<tokio::runtime::Runtime> {
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "the thread is in a namespace of its own; it is no part of a node"
+    reason = "the thread needs its own network namespace and is not part of a node"
 )]
 fn spawn(run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     let thread = std::thread::Builder::new().name("clients".to_owned());

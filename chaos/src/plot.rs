@@ -1,7 +1,7 @@
-//! The plot: what clients saw over time, as SVG.
-//! Promise: one picture for a run: calls done and not done in each quarter of a second, how long the slowest took,
-//! and the moments of the faults.
-//! Not here: the figures (`figures`).
+//! Renders the client's view of a run as an SVG chart.
+//!
+//! The chart shows successful and failed calls per 250 ms, their latency, and the times of the
+//! faults. The summary numbers are computed by `metrics`.
 
 use std::fmt::Write as _;
 
@@ -9,24 +9,24 @@ use sim::judge::history::{Call, Outcome};
 
 use crate::figures::{quantile, took_ms};
 
-/// Width and height of the picture, and its margin.
+/// Width and height of the chart. `MARGIN` is the border around it.
 const SIZE: (f64, f64) = (1_200.0, 560.0);
 const MARGIN: f64 = 60.0;
-/// One bar.
+/// The time span of one bar.
 const BUCKET_US: u64 = 250_000;
-/// Below this no time is told from another.
+/// The lower bound of the latency axis.
 const LEAST_MS: f64 = 1.0;
 
-/// A moment with a word.
+/// A labeled event on the timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mark {
-    /// When.
+    /// The time of the event in microseconds.
     pub at_us: u64,
-    /// What.
+    /// The label.
     pub what: String,
 }
 
-/// Calls of one quarter of a second, by when they ended.
+/// The calls that finished within one 250 ms interval.
 #[derive(Debug, Clone, Default)]
 struct Bucket {
     done: usize,
@@ -34,7 +34,7 @@ struct Bucket {
     took_ms: Vec<f64>,
 }
 
-/// The picture of a run that lasted so long.
+/// Renders the chart for a run that lasted `lasted_us` microseconds.
 pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> String {
     let mut buckets = buckets(calls, lasted_us);
     let most = buckets.iter().map(|it| it.done.max(it.not_done)).max();
@@ -55,7 +55,8 @@ pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> Strin
         MARGIN,
         36.0,
         &format!(
-            "above: calls ended per 250 ms, done (green) and not done (red), up to {most}; below: time of a call in ms, logarithmic, p50 (blue) and the slowest (orange), up to {slowest:.0}"
+            "top: calls per 250 ms, succeeded (green) and failed (red), max {most}; bottom: \
+             latency in ms on a log scale, p50 (blue) and slowest (orange), max {slowest:.0}"
         ),
     ));
     bars(&buckets, most, (half, x(BUCKET_US) - x(0)))
@@ -88,7 +89,7 @@ pub fn svg(title: &str, calls: &[Call], marks: &[Mark], lasted_us: u64) -> Strin
     picture
 }
 
-/// What was done and what was not, side by side, in bars of one width each.
+/// Draws side-by-side bars of equal width for successful and failed calls.
 fn bars(buckets: &[Bucket], most: f64, (half, step): (f64, f64)) -> Vec<String> {
     let bar = |at: usize, (count, colour, share): (usize, &str, f64)| {
         let high = (half - 10.0) * count as f64 / most;
@@ -107,12 +108,12 @@ fn bars(buckets: &[Bucket], most: f64, (half, step): (f64, f64)) -> Vec<String> 
     buckets.iter().enumerate().flat_map(both).collect()
 }
 
-/// A line for each moment, with its word beside it.
+/// Draws a labeled vertical line for each event.
 fn moments(marks: &[Mark], x: impl Fn(u64) -> f64) -> Vec<String> {
     let bottom = SIZE.1 - MARGIN;
     let moment = |(number, mark): (usize, &Mark)| {
         let at = x(mark.at_us);
-        // Words of moments that are close to each other stand one below the other.
+        // Stagger the labels so that those of nearby events do not overlap.
         let below = MARGIN + 12.0 + 13.0 * (number % 8) as f64;
         [
             format!(
@@ -127,9 +128,9 @@ fn moments(marks: &[Mark], x: impl Fn(u64) -> f64) -> Vec<String> {
 fn buckets(calls: &[Call], lasted_us: u64) -> Vec<Bucket> {
     let count = usize::try_from(lasted_us / BUCKET_US + 1).unwrap_or(0);
     let mut buckets = vec![Bucket::default(); count];
-    // How long a place in line is kept is no time that anybody waits for an answer.
+    // A `gone` call measures the abandon timeout, not a response time.
     for call in calls.iter().filter(|call| call.op != "gone") {
-        // Nobody knows when a call without an answer ended: it is shown where it began.
+        // A call without a response has no end time, so it is drawn at its start time.
         let at_us = call.return_ns.unwrap_or(call.call_ns) / 1_000;
         let at = usize::try_from(at_us / BUCKET_US).unwrap_or(usize::MAX);
         let Some(bucket) = buckets.get_mut(at) else {
@@ -140,7 +141,7 @@ fn buckets(calls: &[Call], lasted_us: u64) -> Vec<Bucket> {
                 bucket.done += 1;
                 bucket.took_ms.extend(took_ms(call));
             }
-            // Asked for, and rightly refused.
+            // Stale-epoch calls are sent on purpose and are expected to be refused.
             Outcome::Refused if call.op == "late" => {}
             Outcome::Refused | Outcome::Unknown => bucket.not_done += 1,
         }
@@ -177,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_drawn_where_it_ended_and_a_mark_where_it_was() {
+    fn calls_are_bucketed_by_end_time_and_labels_are_escaped() {
         let call = |outcome, return_ns| Call {
             id: 0,
             client: "talk-fra-0".to_owned(),

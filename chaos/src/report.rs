@@ -1,6 +1,7 @@
-//! The report: a row of the scorecard as it was measured, for people and for programs.
-//! Promise: a bound whose figure was not measured is not met; what was not run says why.
-//! Not here: measuring (`figures`), running (`run`).
+//! The result of one scenario, as text and as JSON.
+//!
+//! A limit on a metric that was not measured counts as missed. A skipped scenario states the
+//! reason. Results are produced by `run` and computed by `metrics`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,119 +12,123 @@ use sim::judge::history::{Call, Outcome};
 use crate::figures::{self, Served, quantile, took_ms};
 use crate::scenario::Scenario;
 
-/// So many times a leader has to hang, and to find all closed that it tries when it goes on, before anybody relies on it.
+/// Number of leader freezes that are required, with all stale writes fenced afterward, before the
+/// result is considered reliable.
 const FREEZES_WANTED: usize = 200;
 
-/// A row.
+/// The result of one scenario.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Row {
-    /// The row of the scorecard.
+    /// The scorecard row that the scenario belongs to.
     pub row: u32,
-    /// The scenario.
+    /// The name of the scenario.
     pub name: String,
-    /// What happens.
+    /// The scenario's one-line description.
     pub about: String,
-    /// The timing profile.
+    /// The timing profile of the cluster.
     pub profile: String,
-    /// Why it was not run; empty when it was.
+    /// Why the scenario was skipped. Empty if it ran.
     pub skipped: String,
-    /// What is not as the scorecard has it.
+    /// Ways in which this run deviates from the scorecard's definition.
     pub short_of: Vec<String>,
-    /// Rounds of faults.
+    /// Number of fault rounds.
     pub rounds: usize,
-    /// Conversations.
+    /// Number of conversations.
     pub conversations: usize,
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub acknowledged: usize,
-    /// Acknowledged messages that a last read at some node lacks.
+    /// Number of acknowledged messages that are missing from the final read on some node.
     pub lost: usize,
-    /// Messages that a last read shows twice.
+    /// Number of duplicate messages in the final reads.
     pub duplicates: usize,
-    /// Owner epochs with two agents.
+    /// Number of owner epochs in which two agents owned a conversation.
     pub double_owners: usize,
-    /// Waiting conversations that stand elsewhere in their line.
+    /// Number of waiting conversations whose relative queue position changed.
     pub order_changed: usize,
-    /// Time from a fault to the next service of each conversation.
+    /// Time from a fault until each conversation was served again.
     pub served_again_ms: Served,
-    /// The same for those that were cut off, from the mending on.
+    /// Time from the restoration of the links until each conversation at an isolated site was
+    /// served again.
     pub back_again_ms: Served,
-    /// The same for all, from the last thing on that heals.
+    /// Time from the last recovery action until each conversation was served again.
     pub recovered_ms: Served,
-    /// Times that another node led, or the same in another term, of the group where that was most often.
+    /// The highest number of leader changes in any one group, including re-elections of the same
+    /// node.
     pub leader_changes: usize,
-    /// The same of each group.
+    /// Number of leader changes by group.
     pub leaders_changed: BTreeMap<String, usize>,
-    /// Time from the end of the faults until every replica had what was committed.
+    /// Time from the end of the faults until every replica had applied all committed entries.
     pub converged_ms: Option<f64>,
-    /// The same until every node said that all was as it should be.
+    /// Time from the end of the faults until every node reported that it was healthy.
     pub well_ms: Option<f64>,
-    /// What a minority was told to be done.
+    /// Number of writes that were acknowledged at an isolated site.
     pub minority_accepted: usize,
-    /// Reads that were not answered while something was broken.
+    /// Number of reads that failed while a fault was active.
     pub reads_failed: usize,
-    /// Acts of an earlier owner that were done.
+    /// Number of actions with a stale owner epoch that succeeded.
     pub late_accepted: usize,
-    /// How often the leader of the cell was frozen.
+    /// Number of times that the cell's leader was frozen.
     pub leaders_frozen: usize,
-    /// Messages after the first one of each customer and round of which nobody said what became of them.
+    /// Number of customer messages with an unknown outcome, excluding each customer's first one in
+    /// a round.
     pub left_in_doubt: usize,
-    /// The same of new conversations alone.
+    /// Like `left_in_doubt`, but only for calls that open a conversation.
     pub opens_in_doubt: Option<usize>,
-    /// Nodes that an operator wanted to be empty, and that were not, or not in time.
+    /// Number of node drains that failed or timed out.
     pub drains_failed: Option<usize>,
-    /// Of those, how many without a clear word.
+    /// Number of failed drains that had no definite result.
     pub drains_unclear: Option<usize>,
-    /// Nodes that took part in the cell after their disk had failed a sync.
+    /// Number of nodes that kept committing entries in the cell after a failed sync.
     pub went_on: Option<usize>,
-    /// Nodes that said nothing of a file that was damaged.
+    /// Number of corrupted files that their node did not report.
     pub undetected: usize,
-    /// Nodes whose process ended by itself.
+    /// The name and last log lines of each node that exited unexpectedly.
     pub crashed: Vec<String>,
-    /// Of those, how many whose disk had not failed and of which no file was damaged.
+    /// Number of unexpected exits of nodes that had no disk failure or corrupted file.
     pub crashed_unharmed: usize,
-    /// Of a hundred calls of customers and agents who were not cut off, so many were not done.
+    /// Percentage of customer and agent calls that failed, excluding calls from isolated sites.
     pub calls_failed_percent: Option<f64>,
-    /// How much slower untouched sites were.
+    /// Ratio of p99 send latency during the faults to p99 before them, at unaffected sites.
     pub elsewhere_p99_ratio: Option<f64>,
-    /// By how many percent the time for which a place in line was kept missed that of the floor plan, the worst one.
+    /// The worst deviation from the configured abandon timeout, in percent.
     pub patience_off_percent: Option<f64>,
-    /// How many promises did not hold.
+    /// Number of invariant violations.
     pub violations: usize,
-    /// Which, in words.
+    /// A description of each violation.
     pub violations_seen: Vec<String>,
-    /// What was proven, and how.
+    /// The checks that passed.
     pub proofs: Vec<String>,
-    /// What clients saw: of each call the outcomes and times.
+    /// Outcomes and latencies of client calls, by operation.
     pub clients: BTreeMap<String, Calls>,
-    /// Bounds of the floor that are not met.
+    /// The required limits (`[floor]`) that were exceeded.
     pub floor_missed: Vec<String>,
-    /// Whether anything is aimed at beyond the floor: else no goal is met.
+    /// Whether the scenario defines a goal. A scenario without one is never reported as meeting it.
     pub has_goal: bool,
-    /// Bounds of the goal that are not met.
+    /// The goal limits (`[goal]`) that were exceeded.
     pub goal_missed: Vec<String>,
 }
 
-/// Calls of one kind.
+/// Statistics for the calls of one operation.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Calls {
-    /// Done.
+    /// Number of calls that succeeded.
     pub ok: usize,
-    /// Certainly not done.
+    /// Number of calls that were refused and therefore had no effect.
     pub refused: usize,
-    /// Nobody knows.
+    /// Number of calls with an unknown outcome.
     pub unknown: usize,
-    /// Half of those with an answer took less, milliseconds.
+    /// Median latency of the calls that got a response, in milliseconds.
     pub p50_ms: f64,
-    /// Ninety-nine of a hundred did.
+    /// 99th percentile latency in milliseconds.
     pub p99_ms: f64,
-    /// The slowest.
+    /// Maximum latency in milliseconds.
     pub max_ms: f64,
-    /// Reasons of what was not done.
+    /// Number of failed calls by error reason.
     pub reasons: BTreeMap<String, usize>,
 }
 
 impl Row {
-    /// One that was not run.
+    /// Creates the report of a skipped scenario.
     pub fn skipped(scenario: &Scenario, why: String) -> Self {
         Self {
             skipped: why,
@@ -131,7 +136,7 @@ impl Row {
         }
     }
 
-    /// One of which nothing is known yet.
+    /// Creates a report without any measurements.
     pub fn begun(scenario: &Scenario) -> Self {
         let short_of = Some(scenario.short_of.clone()).filter(|it| !it.is_empty());
         Self {
@@ -145,7 +150,7 @@ impl Row {
         }
     }
 
-    /// What a bound is held against.
+    /// Returns the value of the named metric, or `None` if it was not measured.
     fn figure(&self, name: &str) -> Option<f64> {
         let count = |count: usize| Some(count as f64);
         let known = |served: &Served, ms: f64| (served.conversations > 0).then_some(ms);
@@ -184,7 +189,7 @@ impl Row {
         }
     }
 
-    /// Holds it against the bounds of its scenario.
+    /// Compares the metrics with the scenario's limits and records those that were missed.
     pub fn judge(&mut self, scenario: &Scenario) {
         self.floor_missed = self.missed(&scenario.floor);
         self.goal_missed = self.missed(&scenario.goal);
@@ -193,56 +198,57 @@ impl Row {
     fn missed(&self, bounds: &BTreeMap<String, f64>) -> Vec<String> {
         let miss = |(name, most): (&String, &f64)| match self.figure(name) {
             None => Some(format!("{name} was not measured")),
-            Some(is) if is > *most => Some(format!("{name} is {is:.1}, at most {most}")),
+            Some(is) if is > *most => Some(format!("{name} is {is:.1}, limit {most}")),
             Some(_) => None,
         };
         bounds.iter().filter_map(miss).collect()
     }
 
-    /// Whether what is promised at least held.
+    /// Returns true if all required limits were met.
     pub fn is_met(&self) -> bool {
         self.floor_missed.is_empty()
     }
 
-    /// What should have been told, and by whom.
+    /// Formats the counts of failures that the cluster should have reported or acted on.
     fn unsaid(&self) -> String {
         format!(
-            "  later messages in doubt {}, nodes that went on after a failed sync {}, that said nothing of damage {}",
+            "  later messages with unknown outcome {}, nodes that continued after a failed sync \
+             {}, undetected corruptions {}",
             self.left_in_doubt,
             self.went_on.unwrap_or(0),
             self.undetected
         )
     }
 
-    /// What some scenarios measure.
+    /// Formats the metrics that only some scenarios measure.
     fn besides(&self) -> Vec<String> {
         let failed = self.calls_failed_percent.map(|percent| {
             format!(
-                "  calls of customers and agents who were not cut off that were not done: {percent:.3} %"
+                "  failed customer and agent calls outside isolated sites: {percent:.3} %"
             )
         });
         let patience = self.patience_off_percent.map(|percent| {
             format!(
-                "  places of those who had left were kept as long as the floor plan says within {percent:.2} %"
+                "  worst deviation from the configured abandon timeout: {percent:.2} %"
             )
         });
         let frozen = (self.leaders_frozen > 0).then(|| {
             format!(
-                "  times that the leader was frozen: {}",
+                "  leader freezes: {}",
                 self.leaders_frozen
             )
         });
         let drains = self.drains_failed.map(|failed| {
             let unclear = self.drains_unclear.unwrap_or(0);
             format!(
-                "  nodes that were to be empty and were not: {failed}, {unclear} of them without a clear word"
+                "  failed drains: {failed}, {unclear} of them without a definite result"
             )
         });
         let said = [failed, patience, frozen, drains];
         said.into_iter().flatten().collect()
     }
 
-    /// For people.
+    /// Formats the report as human-readable text.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let mut say = |line: String| {
@@ -257,12 +263,13 @@ impl Row {
             return text;
         }
         for short in &self.short_of {
-            say(format!("  not as the scorecard has it: {short}"));
+            say(format!("  deviation from the scorecard: {short}"));
         }
-        say("  what clients saw:".to_owned());
+        say("  client calls:".to_owned());
         self.clients.iter().map(of_calls).for_each(&mut say);
         say(format!(
-            "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double owners, {} out of order in line",
+            "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double \
+             owners, {} reordered in queue",
             self.conversations,
             self.acknowledged,
             self.lost,
@@ -273,18 +280,19 @@ impl Row {
         for (what, served) in [
             ("served again after the fault", &self.served_again_ms),
             (
-                "cut off, and served again after the mending",
+                "isolated clients served again after links were restored",
                 &self.back_again_ms,
             ),
-            ("served again after the healing", &self.recovered_ms),
+            ("served again after the last recovery action", &self.recovered_ms),
         ] {
             if served.conversations > 0 {
                 say(format!("  {what}: {}", of(served)));
             }
         }
         say(format!(
-            "  leader changes {} {:?}, late acts done {}, done by a minority {}, reads failed {}, crashed {:?}, converged {}, \
-             all well {}, elsewhere {}",
+            "  leader changes {} {:?}, stale-epoch actions accepted {}, minority writes accepted \
+             {}, reads failed {}, crashed {:?}, converged {}, all healthy {}, p99 at unaffected \
+             sites {}",
             self.leader_changes,
             self.leaders_changed,
             self.late_accepted,
@@ -304,7 +312,7 @@ impl Row {
         for seen in &self.violations_seen {
             say(format!("  VIOLATION {seen}"));
         }
-        say(format!("  floor: {}", verdict(&self.floor_missed)));
+        say(format!("  requirements: {}", verdict(&self.floor_missed)));
         say(match self.has_goal {
             true => format!("  goal: {}", verdict(&self.goal_missed)),
             false => "  goal: none".to_owned(),
@@ -328,12 +336,12 @@ fn of_calls((op, calls): (&String, &Calls)) -> String {
 
 fn of(served: &Served) -> String {
     format!(
-        "p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms of {}, {} never",
+        "p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms over {} conversations, {} never served",
         served.p50, served.p99, served.max, served.conversations, served.never
     )
 }
 
-/// When it was, after the faults.
+/// Formats a duration measured from the end of the faults.
 fn after(ms: Option<f64>) -> String {
     ms.map_or("never".to_owned(), |ms| format!("after {ms:.0} ms"))
 }
@@ -352,7 +360,7 @@ fn reasons(reasons: &BTreeMap<String, usize>) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// What clients saw, by call; the last reads of whoever reads everything are none of it.
+/// Summarizes client calls by operation. The final reads are excluded.
 pub fn clients(calls: &[Call]) -> BTreeMap<String, Calls> {
     let mut by_op = BTreeMap::<String, (Calls, Vec<f64>)>::new();
     for call in calls.iter().filter(|call| call.client != figures::READER) {
@@ -382,7 +390,7 @@ mod tests {
     use crate::scenario;
 
     #[test]
-    fn a_goal_is_met_only_where_there_is_one_and_it_was_measured() {
+    fn goal_is_met_only_if_defined_and_measured() {
         let mut scenario = scenario::find("clock-jumps").unwrap();
         let mut row = Row::begun(&scenario);
         let mut goal = |scenario: &scenario::Scenario, off| {

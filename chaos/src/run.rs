@@ -1,6 +1,8 @@
-//! A run: a cluster, its load, the schedule of faults, mending, reading back, judging.
-//! Promise: what was started is gone at its end, however it ends.
-//! Not here: what a fault does (`faults`), what is measured (`figures`).
+//! Runs one scenario: starts a cluster and its load, injects the scheduled faults, reverts them,
+//! reads everything back and checks the results.
+//!
+//! Everything that a run starts is stopped when it ends, even on an error. Faults are implemented
+//! in `faults` and measurements in `metrics`.
 
 mod operate;
 mod proof;
@@ -29,46 +31,47 @@ use crate::report::{Row, clients};
 use crate::scenario::{Fault, Scenario, What};
 use crate::watch::{Replica, Watch};
 
-/// After the faults every node is as it should be within this, or never.
+/// Maximum time to wait for all nodes to become healthy after the faults.
 const CONVERGE_PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks whether it is.
+/// Interval between health checks.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Between two lines about what a node lacks.
+/// Interval between timeline messages about why a node is not healthy yet.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// Votes of a cell where its home and the site nearest to it have two nodes.
+/// Number of voters in a cell when its home site and the nearest other site each have two nodes.
 const VOTES_WITH_DEPUTIES: usize = 5;
 
-/// What every run needs.
+/// Settings that apply to every scenario run.
 pub struct Options {
-    /// The program under test.
+    /// The path of the server binary under test.
     pub antiphon: PathBuf,
-    /// What is said.
+    /// The dialogues that clients send.
     pub dialogues: Dialogues,
-    /// Whether each node and the clients of each site have a network of their own.
+    /// Whether to run nodes and clients in separate network namespaces with a simulated WAN.
     pub is_wide: bool,
 }
 
-/// What a run gives.
+/// The output of a run.
 pub struct Ran {
-    /// The row.
+    /// The measured results.
     pub row: Row,
-    /// What clients did.
+    /// The history of client calls.
     pub calls: Vec<Call>,
-    /// What was done when.
+    /// The timeline of faults and other events.
     pub marks: Vec<Mark>,
-    /// How long the load lasted.
+    /// How long the load ran, in microseconds.
     pub lasted_us: u64,
-    /// What each node said, by its name.
+    /// The name and log of each node.
     pub logs: Vec<(String, String)>,
 }
 
-/// How long after the end of the faults the nodes were as before, in milliseconds; none where that was not seen.
+/// Time from the end of the faults until the cluster recovered, in milliseconds. `None` means that
+/// recovery was not observed.
 #[derive(Debug, Clone, Copy, Default)]
 struct Converged {
-    /// Every replica has what was committed.
+    /// Time until every replica had applied all committed entries.
     same_ms: Option<f64>,
-    /// Every node says that all is as it should be.
+    /// Time until every node reported that it was healthy.
     well_ms: Option<f64>,
 }
 
@@ -80,7 +83,7 @@ impl Converged {
         }
     }
 
-    /// What was not seen took at least so long.
+    /// Substitutes the lower bound `ms` for times that were not observed.
     fn at_least(self, ms: f64) -> Self {
         Self {
             same_ms: self.same_ms.or(Some(ms)),
@@ -96,7 +99,8 @@ fn longer(one: Option<f64>, other: Option<f64>) -> Option<f64> {
 /// Runs a scenario.
 ///
 /// # Errors
-/// When the cluster cannot be started or the load cannot be brought up; a broken promise is no error.
+/// Fails if the cluster cannot be started or the load cannot be ramped up. Invariant violations are
+/// reported in the output, not as errors.
 pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<Ran> {
     let ground = match options.is_wide {
         true => Ground::wide(scenario)?,
@@ -112,7 +116,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<Ran> 
     Ok(play.told(lasted_us).await)
 }
 
-/// A run under way.
+/// The state of a run in progress.
 struct Play<'r> {
     scenario: &'r Scenario,
     options: &'r Options,
@@ -122,16 +126,17 @@ struct Play<'r> {
     crowd: Crowd,
     watch: Watch,
     course: Course,
-    /// When the last round healed, and what was seen of it by its end.
+    /// When the last round's faults were reverted, and the recovery that was observed by the end of
+    /// that round.
     healing: Option<(Instant, Converged)>,
-    /// Nodes that are to be empty, or may be, by their names.
+    /// Names of the nodes that are, or may be, drained.
     drained: BTreeSet<String>,
     marks: Vec<Mark>,
     row: Row,
 }
 
 impl<'r> Play<'r> {
-    /// Starts the cluster and fills the floor.
+    /// Starts the cluster and ramps up the load.
     async fn begin(
         scenario: &'r Scenario,
         options: &'r Options,
@@ -177,18 +182,19 @@ impl<'r> Play<'r> {
             row: Row::begun(scenario),
         };
         play.follow();
-        play.mark("the cluster serves".to_owned());
+        play.mark("cluster is serving".to_owned());
         let filled = play
             .crowd
             .fill(scenario, &ground.outlets, &near, &api)
             .await;
         filled.with_context(|| play.stage.cluster.logs())?;
         play.course.loaded_us = play.judge.now_us();
-        play.mark("everybody is there".to_owned());
+        play.mark("all clients are connected".to_owned());
         Ok(play)
     }
 
-    /// Does the faults by their schedule; how long the load lasted, and when all was well again if that was seen.
+    /// Injects the faults on schedule. Returns the duration of the load and the worst observed
+    /// recovery times.
     async fn faults(&mut self) -> anyhow::Result<(u64, Converged)> {
         let mut converged = Converged::default();
         let mut begins = Instant::now() + Duration::from_secs_f64(self.scenario.before_s);
@@ -201,7 +207,7 @@ impl<'r> Play<'r> {
         Ok((self.judge.now_us(), converged))
     }
 
-    /// One round of faults, until its end.
+    /// Runs one round of faults and waits until the round ends.
     async fn round(&mut self, number: u32, ends: Instant) -> anyhow::Result<Converged> {
         let cell = self.scenario.cell();
         let leader = self.stage.cluster.leader_of(Some(&cell), START_PATIENCE);
@@ -238,20 +244,21 @@ impl<'r> Play<'r> {
         round.ended_us = self.judge.now_us();
         self.course.rounds.push(round);
         if heals && !is_last && !is_well {
-            // A second fault before the first one is over may be more than a majority bears.
+            // Wait for recovery, because overlapping faults could cost the cluster its quorum.
             self.is_well(Instant::now() + CONVERGE_PATIENCE).await;
         }
         Ok(converged)
     }
 
-    /// Who leads the cell now, by the last word of any node.
+    /// Returns the index of the cell's current leader, according to the highest term that any node
+    /// has reported.
     fn leads_now(&self) -> Option<usize> {
         let leader = self.watch.leader(&self.scenario.cell())?;
         let mut nodes = self.stage.cluster.nodes.iter();
         nodes.position(|node| node.name == leader)
     }
 
-    /// Watches every node that there is now.
+    /// Starts monitoring every current node.
     fn follow(&mut self) {
         for node in &self.stage.cluster.nodes {
             self.watch.follow(&node.name, &node.admin);
@@ -272,7 +279,7 @@ impl<'r> Play<'r> {
                 round.isolated = self.stage.nodes(node, cast).first().map(site);
             }
             What::Mend => round.mended_us = Some(at_us),
-            // Whoever is served through the far end of a bad link is touched by it.
+            // Clients that are served through the far end of a degraded link are affected by it.
             What::Spoil { to, .. } | What::SlowSync { node: to, .. } => {
                 let touched = self.stage.nodes(to, cast);
                 self.course.touched.extend(touched.iter().map(site));
@@ -309,7 +316,7 @@ impl<'r> Play<'r> {
         tell(at_us, &parts);
     }
 
-    /// Ends what the faults left, and the load.
+    /// Reverts any remaining faults and stops the load.
     async fn mend(&mut self, converged: Converged) -> anyhow::Result<()> {
         let crashed = self.stage.crashed();
         let unharmed = crashed.iter().filter(|crash| !crash.is_harmed);
@@ -317,10 +324,11 @@ impl<'r> Play<'r> {
         self.row.crashed = crashed.into_iter().map(|crash| crash.said).collect();
         self.stage.heal()?;
         self.resume_all().await;
-        self.mark("everything is mended".to_owned());
+        self.mark("all faults reverted".to_owned());
         let mended = Instant::now();
         let healed = self.converges(mended + CONVERGE_PATIENCE).await;
-        // A round that ended too soon is measured from its own healing on.
+        // If the last round ended before the cluster recovered, measure from that round's last
+        // recovery action.
         let (since, last) = self.healing.unwrap_or((mended, Converged::default()));
         let late_ms = (mended - since).as_secs_f64() * 1e3;
         let whole = |seen: Option<f64>, last: Option<f64>, healed: Option<f64>| match last {
@@ -333,32 +341,33 @@ impl<'r> Play<'r> {
         if left > 0 {
             self.row
                 .violations_seen
-                .push(format!("{left} clients did not end"));
+                .push(format!("{left} clients did not stop"));
         }
         self.ground.calm();
         self.converges(Instant::now() + CONVERGE_PATIENCE).await;
-        self.mark("the load has ended".to_owned());
+        self.mark("load stopped".to_owned());
         Ok(())
     }
 
-    /// Waits until all nodes are the same again and well.
+    /// Waits until all replicas have caught up and all nodes are healthy.
     async fn converges(&mut self, until: Instant) -> Converged {
         let began = Instant::now();
         let since = |then: Instant| (then - began).as_secs_f64() * 1e3;
         let same_ms = self.is_same(until).await.map(since);
         if let Some(ms) = same_ms {
             self.mark(format!(
-                "every replica has what was committed, {ms:.0} ms later"
+                "all replicas caught up after {ms:.0} ms"
             ));
         }
         let well_ms = self.is_well(until).await.map(since);
         if let Some(ms) = well_ms {
-            self.mark(format!("every node is as it should be, {ms:.0} ms later"));
+            self.mark(format!("all nodes healthy after {ms:.0} ms"));
         }
         Converged { same_ms, well_ms }
     }
 
-    /// When every replica of the cell has applied what any had committed when it first answered; none if not in time.
+    /// Waits until every replica of the cell has applied the highest commit index that any replica
+    /// reported in its first response. Returns when that happened, or `None` on timeout.
     async fn is_same(&self, until: Instant) -> Option<Instant> {
         let cell = self.scenario.cell();
         let nodes = self.stage.alive();
@@ -383,8 +392,11 @@ impl<'r> Play<'r> {
         None
     }
 
-    /// How far a node is in the cell. Its own page waits for nobody; a status waits up to a second for nodes that are not
-    /// connected again, and then says how far this one was before. Only a node without a replica is asked for it.
+    /// Returns a node's commit and applied indexes for the cell.
+    ///
+    /// The metrics page is preferred because it never blocks. A status request waits up to a second
+    /// for disconnected peers and then returns stale indexes, so it is only used for nodes without
+    /// a replica.
     async fn replica(&self, at: usize, cell: &str) -> Option<Replica> {
         let cluster = &self.stage.cluster;
         let replica = self.watch.replica(&cluster.nodes[at].admin).await;
@@ -398,8 +410,11 @@ impl<'r> Play<'r> {
         })
     }
 
-    /// When every node says that all is as it should be, and has what was committed when the first one did; none if not in
-    /// time. Under load more is committed all the while, and on its way to nodes that are far away.
+    /// Waits until every node is healthy and has applied the commit index of the first healthy
+    /// node. Returns when that happened, or `None` on timeout.
+    ///
+    /// The target index is fixed because, under load, distant nodes always lag behind the latest
+    /// commit.
     async fn is_well(&mut self, until: Instant) -> Option<Instant> {
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -420,7 +435,8 @@ impl<'r> Play<'r> {
             let cell = group_of(&status, &cell);
             let is_well = match nodes.len() == self.stage.cluster.nodes.len() {
                 true => self.stage.cluster.is_healthy(&status),
-                // Without one node it is never healthy: that it serves must do.
+                // With a node missing, the cluster is never fully healthy, so it is enough that it
+                // serves.
                 false => status.health() != api::Health::Down,
             };
             if is_well && wanted.is_none() {
@@ -438,7 +454,7 @@ impl<'r> Play<'r> {
         Some(Instant::now())
     }
 
-    /// Measures and judges.
+    /// Computes the metrics, checks the history and builds the output.
     async fn told(mut self, lasted_us: u64) -> Ran {
         let judgement = self.judge.conclude();
         let violations = self.judge.violations();
@@ -446,7 +462,7 @@ impl<'r> Play<'r> {
         self.row.violations_seen.extend(seen);
         let undecided = judgement.not_decided.len();
         self.row.proofs.push(format!(
-            "one order for {} calls to {} conversations, {undecided} not decided",
+            "linearizability checked for {} calls to {} conversations, {undecided} undecided",
             judgement.calls, judgement.conversations
         ));
         let calls = self.judge.history(|history| history.calls().to_vec());
@@ -498,7 +514,7 @@ impl<'r> Play<'r> {
         self.marks.sort_by_key(|mark| mark.at_us);
         row.judge(self.scenario);
         if let Some(counts) = self.ground.counts() {
-            row.proofs.push(format!("packets on the WAN: {counts:?}"));
+            row.proofs.push(format!("WAN packets: {counts:?}"));
         }
         Ran {
             logs,
@@ -516,7 +532,7 @@ impl<'r> Play<'r> {
     }
 }
 
-/// A line of the timeline, as it happens.
+/// Prints one timeline event.
 pub fn tell(at_us: u64, what: &str) {
     println!("  {:>9.3} s  {what}", at_us as f64 / 1e6);
 }
@@ -525,7 +541,8 @@ fn group_of<'s>(status: &'s api::GetStatusResponse, cell: &str) -> Option<&'s ap
     status.groups.iter().find(|group| group.group == cell)
 }
 
-/// Waits until a cell has its five votes: the second ones come after its first three serve.
+/// Waits until the cell has five voters. The last two are added after the first three start
+/// serving.
 async fn has_deputies(cluster: &LocalCluster, cell: &str) -> anyhow::Result<()> {
     let deadline = Instant::now() + START_PATIENCE;
     let mut look = interval(LOOK_EVERY);
@@ -538,10 +555,10 @@ async fn has_deputies(cluster: &LocalCluster, cell: &str) -> anyhow::Result<()> 
             return Ok(());
         }
     }
-    bail!("{cell} has no five votes in time\n{}", cluster.logs())
+    bail!("{cell} did not reach five voters in time\n{}", cluster.logs())
 }
 
-/// Why a node is not as it should be, by its own words.
+/// Explains, from a node's status, why it has not recovered yet.
 fn lacks(
     (name, status): (&str, &api::GetStatusResponse),
     cell: Option<&api::GroupView>,
@@ -549,13 +566,13 @@ fn lacks(
 ) -> String {
     let behind = cell.filter(|cell| cell.applied < wanted);
     let mut why = status.problems.clone();
-    why.extend(behind.map(|cell| format!("it has applied {} of {wanted} entries", cell.applied)));
+    why.extend(behind.map(|cell| format!("applied {} of {wanted} entries", cell.applied)));
     let unreachable = status.nodes.iter().filter(|node| !node.reachable);
-    why.extend(unreachable.map(|node| format!("{} is not reached", node.node)));
-    format!("{name} says: {}", why.join("; "))
+    why.extend(unreachable.map(|node| format!("{} is unreachable", node.node)));
+    format!("{name} reports: {}", why.join("; "))
 }
 
-/// For the clients of each site all nodes, its own first.
+/// Returns the addresses of all nodes for the clients of each site, local nodes first.
 fn addresses(cluster: &LocalCluster, scenario: &Scenario) -> Vec<Vec<String>> {
     let (all, sites) = (cluster.addresses(), scenario.sites.len());
     let from = |site: usize| {
@@ -566,14 +583,14 @@ fn addresses(cluster: &LocalCluster, scenario: &Scenario) -> Vec<Vec<String>> {
     (0..sites).map(from).collect()
 }
 
-/// Whether a program can be run.
+/// Checks that the server binary exists.
 ///
 /// # Errors
-/// When it is not there.
+/// Fails if `antiphon` is not a file.
 pub fn check(antiphon: &Path) -> anyhow::Result<()> {
     if !antiphon.is_file() {
         bail!(
-            "{} is not there: build it, or name another with --antiphon",
+            "{} does not exist; build it or pass another binary with --antiphon",
             antiphon.display()
         );
     }

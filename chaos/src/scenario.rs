@@ -1,7 +1,7 @@
-//! Scenarios: what is run, read from a file.
-//! Promise: a file that does not fit is named with the line; a fault, a bound or a site that does not exist is refused
-//! before anything is started.
-//! Not here: doing it (`run`, `faults`).
+//! Scenario files: parsing and validation.
+//!
+//! Parse errors include the line number. Unknown faults, metrics and sites are rejected before
+//! anything is started. Scenarios are executed by `run` and `faults`.
 
 mod fault;
 
@@ -16,17 +16,17 @@ use crate::figures;
 
 pub use fault::{Fault, Kept, What, Who};
 
-/// Nodes of one site at most: with three sites more processes than any machine here bears.
+/// Maximum number of nodes per site. With three sites, more would overload the test machines.
 const NODES_MAX: u8 = 4;
 
-/// A scenario of ours, by the name of its file.
+/// Embeds scenario files by name.
 macro_rules! ours {
     ($($name:literal),* $(,)?) => {
         &[$(($name, include_str!(concat!("../scenarios/", $name, ".toml")))),*]
     };
 }
 
-/// What comes with the program.
+/// The built-in scenarios, as pairs of name and TOML text.
 pub(crate) const OURS: &[(&str, &str)] = ours![
     "leader-killed",
     "one-of-two-killed",
@@ -57,144 +57,148 @@ pub(crate) const OURS: &[(&str, &str)] = ours![
     "everything-far",
 ];
 
-/// One scenario.
+/// A chaos scenario: the cluster, the load, the fault schedule and the limits to meet.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Its name, by that of the file.
+    /// The name of the scenario, taken from its file name.
     #[serde(skip)]
     pub name: String,
-    /// The row of the scorecard; 100 for what is in no row.
+    /// The scorecard row, or 100 if the scenario is not on the scorecard.
     pub row: u32,
-    /// What happens, in a sentence.
+    /// A one-line description.
     pub about: String,
-    /// What is not measured as the scorecard has it.
+    /// How the scenario deviates from the scorecard's definition.
     #[serde(default)]
     pub short_of: String,
     /// The timing profile of the cluster.
     pub profile: String,
-    /// What loss, jitter and clients draw from.
+    /// The random seed for packet loss, jitter and clients.
     pub seed: u64,
-    /// Sites; the first one founds the cluster.
+    /// The site names. The first site bootstraps the cluster.
     pub sites: Vec<String>,
-    /// Nodes of each site.
+    /// Number of nodes per site.
     #[serde(default = "one_node")]
     pub nodes: u8,
-    /// How long the load runs before the first fault, seconds.
+    /// How long the load runs before the first fault, in seconds.
     pub before_s: f64,
-    /// How long it runs from the first fault on, seconds.
+    /// How long the load runs after the first fault of a round, in seconds.
     pub after_s: f64,
-    /// How often the faults are done, one round after the other.
+    /// Number of times that the fault schedule is repeated.
     #[serde(default = "one")]
     pub rounds: u32,
-    /// What the machine must have.
+    /// Prerequisites of the test machine.
     #[serde(default)]
     pub needs: Vec<Need>,
-    /// The network.
+    /// Delays and bandwidth limits of the simulated network.
     #[serde(default)]
     pub wan: Wan,
-    /// Each node has a disk of its own of so many MiB, which loses with its power what was not synced; they share the machine's
-    /// without it, of which nothing is lost.
+    /// Size in MiB of each node's dedicated disk, which loses unsynced data on a power loss. If 0,
+    /// nodes share the host's disk and lose nothing.
     #[serde(default)]
     pub disk_mib: u64,
-    /// Lines of every node's configuration, `section.key=value`.
+    /// Configuration overrides for every node, as `section.key=value`.
     #[serde(default)]
     pub set: Vec<String>,
-    /// Who calls.
+    /// The client load.
     pub load: Load,
-    /// What is done, in order of time.
+    /// The fault schedule, in time order.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
-    /// What is done instead, one of these in each round.
+    /// Alternative fault schedules. If there are any, each round uses one of them instead of
+    /// `faults`.
     #[serde(default, rename = "part")]
     pub parts: Vec<Part>,
-    /// The name of a scenario of ours whose parts are done.
+    /// The name of a built-in scenario whose `parts` are used.
     #[serde(default)]
     pub parts_of: String,
-    /// What is promised at least: the most that each figure may be.
+    /// The required limits: the maximum allowed value of each metric.
     #[serde(default)]
     pub floor: BTreeMap<String, f64>,
-    /// What is aimed at.
+    /// The goal limits. Missing one is reported but does not fail the run.
     #[serde(default)]
     pub goal: BTreeMap<String, f64>,
-    /// What a quick run changes.
+    /// Overrides for a smoke run.
     #[serde(default)]
     pub smoke: Smoke,
 }
 
-/// What a scenario cannot do without.
+/// A prerequisite of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Need {
-    /// Network namespaces and TUN devices, thus root.
+    /// Network namespaces and TUN devices, which require root.
     Namespaces,
-    /// A C compiler, for what stands between a node and its disk or clock.
+    /// A C compiler, to build the clock and sync shim.
     Compiler,
-    /// Mounting, thus root.
+    /// Mounting file systems, which requires root.
     Mount,
 }
 
-/// What lies between the machines: delays in one direction, milliseconds, and how much a line carries.
+/// The simulated network: one-way delays in milliseconds and bandwidth limits.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Wan {
-    /// Between two machines of one site.
+    /// The delay between two machines at the same site.
     #[serde(default)]
     pub inside_ms: f64,
-    /// Kilobits a second that pass between two machines of two sites in each direction; without a word as many as come.
+    /// Bandwidth in each direction between two machines at different sites, in kbit/s, by site
+    /// pair. Unlimited by default.
     #[serde(default)]
     pub rate_kbit: BTreeMap<String, u64>,
-    /// Between two sites, by their names: `"fra-sha" = 40`.
+    /// The delay by site pair, for example `"fra-sha" = 40`.
     #[serde(flatten)]
     pub between_ms: BTreeMap<String, f64>,
 }
 
-/// Who calls.
+/// The number and behavior of the simulated clients.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Load {
-    /// Customers who talk with an agent.
+    /// Number of customers who chat with an agent.
     pub active: usize,
-    /// Customers who wait in line, all agents being busy.
+    /// Number of customers who wait in the queue because all agents are busy.
     #[serde(default)]
     pub waiting: usize,
-    /// Customers who come, are answered once, and leave for good, again and again.
+    /// Number of clients that repeatedly open a short conversation and close it.
     #[serde(default)]
     pub passing: usize,
-    /// Customers who take a place in line and leave it, again and again: how long it is kept is measured.
+    /// Number of clients that repeatedly join the queue and disconnect, to measure the abandon
+    /// timeout.
     #[serde(default)]
     pub leaving: usize,
-    /// How long the place of a customer who has left is kept, seconds.
+    /// The abandon timeout: how long a disconnected customer keeps their queue position, in
+    /// seconds.
     #[serde(default = "two_minutes")]
     pub gone_s: u64,
-    /// Customers who know the leader's node alone.
+    /// Number of customers who only know the address of the initial leader.
     #[serde(default)]
     pub loyal: usize,
-    /// Mean pause between two messages of a customer, milliseconds.
+    /// Mean pause between a customer's messages, in milliseconds.
     pub pause_ms: u64,
-    /// Conversations that one agent takes at a time.
+    /// Number of concurrent conversations per agent.
     #[serde(default = "five")]
     pub per_agent: usize,
 }
 
-/// What a quick run changes.
+/// Overrides that `--smoke` applies.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Smoke {
-    /// Customers who talk.
+    /// Number of customers who chat with an agent.
     pub active: Option<usize>,
-    /// Customers who wait.
+    /// Number of customers who wait in the queue.
     pub waiting: Option<usize>,
-    /// All times are multiplied by this.
+    /// A factor that scales all durations and fault times.
     pub times: Option<f64>,
-    /// Rounds of faults.
+    /// Number of fault rounds.
     pub rounds: Option<u32>,
 }
 
-/// What is done in one round of several.
+/// One of several fault schedules that a scenario rotates through.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
-    /// In order of time.
+    /// The faults, in time order.
     #[serde(rename = "fault")]
     pub faults: Vec<Fault>,
 }
@@ -215,35 +219,35 @@ fn two_minutes() -> u64 {
     120
 }
 
-/// All that come with the program, by row.
+/// Returns all built-in scenarios, ordered by scorecard row.
 ///
 /// # Errors
-/// When one does not fit.
+/// Fails if a scenario is invalid.
 pub fn all() -> anyhow::Result<Vec<Scenario>> {
     OURS.iter().map(|(name, text)| parse(name, text)).collect()
 }
 
-/// The one of a name, or in a file.
+/// Loads a built-in scenario by name, or a scenario file by path.
 ///
 /// # Errors
-/// When there is none, or it does not fit.
+/// Fails if the scenario does not exist or is invalid.
 pub fn find(name: &str) -> anyhow::Result<Scenario> {
     if let Some((name, text)) = OURS.iter().find(|(ours, _)| *ours == name) {
         return parse(name, text);
     }
     let path = Path::new(name);
     if path.extension().is_none_or(|ending| ending != "toml") {
-        bail!("there is no scenario `{name}`: `chaos list` names them, and a path ends in .toml");
+        bail!("unknown scenario `{name}`; run `chaos list` for the names, or pass a path that ends in .toml");
     }
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     parse(&stem, &text)
 }
 
-/// The parts of a scenario of ours, as its file has them.
+/// Returns the `parts` of a built-in scenario, without expanding repeated faults.
 fn parts_of(name: &str) -> anyhow::Result<Vec<Part>> {
     let found = OURS.iter().find(|(ours, _)| *ours == name);
-    let (_, text) = found.with_context(|| format!("there is no scenario `{name}` of ours"))?;
+    let (_, text) = found.with_context(|| format!("unknown built-in scenario `{name}`"))?;
     Ok(toml::from_str::<Scenario>(text)?.parts)
 }
 
@@ -267,44 +271,47 @@ pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
 }
 
 impl Scenario {
-    /// The cell that the faults hit: that of the first site, where those who talk and those who wait are at home.
+    /// Returns the cell that the faults target. It is the first site's cell, which owns the
+    /// conversations of active and waiting customers.
     pub fn cell(&self) -> String {
         format!("{}-c1", self.sites[0])
     }
 
-    /// How many nodes there are. First comes one of each site, then another one of each: neighbours stand at different sites.
+    /// Returns the total number of nodes. Nodes are numbered round-robin over the sites, so
+    /// consecutive nodes are at different sites.
     pub fn node_count(&self) -> usize {
         self.sites.len() * usize::from(self.nodes)
     }
 
-    /// The place of a node's site among the sites.
+    /// Returns the index of a node's site in `sites`.
     pub fn site_at(&self, node: usize) -> usize {
         node % self.sites.len()
     }
 
-    /// The name of a node's site.
+    /// Returns the name of a node's site.
     pub fn site_of(&self, node: usize) -> &str {
         &self.sites[self.site_at(node)]
     }
 
-    /// The name under which a node joins.
+    /// Returns the name that a node joins the cluster with.
     pub fn node_name(&self, node: usize) -> String {
         let number = node / self.sites.len() + 1;
         format!("{}-n{number}", self.site_of(node))
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        ensure!(self.sites.len() >= 3, "fewer than three sites");
+        ensure!(self.sites.len() >= 3, "at least three sites are required");
         ensure!(
             (1..=NODES_MAX).contains(&self.nodes),
-            "a site has 1 to {NODES_MAX} nodes"
+            "`nodes` must be between 1 and {NODES_MAX}"
         );
         let seats = self.agents() * self.sites.len() * self.load.per_agent;
         let talking = self.load.active + self.load.loyal + self.load.passing;
         let in_line = self.load.waiting + self.load.leaving;
         ensure!(
             in_line == 0 || seats == talking,
-            "{talking} talk, agents take {seats}: whoever waits would not wait"
+            "{talking} active customers must equal the agent capacity of {seats}, or waiting \
+             customers would not stay queued"
         );
         for pair in self.wan.between_ms.keys().chain(self.wan.rate_kbit.keys()) {
             let known = pair.split_once('-').is_some_and(|(one, other)| {
@@ -312,42 +319,42 @@ impl Scenario {
                     .iter()
                     .all(|it| self.sites.iter().any(|site| site == it))
             });
-            ensure!(known, "`{pair}` is no pair of its sites");
+            ensure!(known, "`{pair}` is not a pair of sites in this scenario");
         }
         for bound in self.floor.keys().chain(self.goal.keys()) {
             ensure!(
                 figures::NAMES.contains(&bound.as_str()),
-                "`{bound}` is no figure"
+                "`{bound}` is not a known metric"
             );
         }
         let parts = self.parts.iter().map(|part| &part.faults);
         for faults in parts.chain([&self.faults]) {
             for who in faults.iter().flat_map(|fault| fault.what.whom()) {
                 let Who::Site(site) = who else { continue };
-                ensure!(self.sites.contains(site), "`{site}` is no node of it");
+                ensure!(self.sites.contains(site), "`{site}` is not a role or site in this scenario");
             }
             let adds = |fault: &Fault| matches!(fault.what, What::Add { .. });
             ensure!(
                 self.disk_mib == 0 || !faults.iter().any(adds),
-                "a node that is added has no disk of its own"
+                "`add` cannot be combined with `disk_mib`, because an added node has no dedicated disk"
             );
             ensure!(
                 fault::has_another(faults),
-                "a node is removed where none was added"
+                "`remove` requires an earlier `add` for the same node"
             );
             let replaces_site = |fault: &Fault| matches!(fault.what, What::ReplaceSite { .. });
             ensure!(
                 self.nodes == 1 || !faults.iter().any(replaces_site),
-                "a site is replaced whole only where it has one node"
+                "`replace_site` requires one node per site"
             );
             let sorted = faults.is_sorted_by(|one, next| one.at_s <= next.at_s);
-            ensure!(sorted, "its faults are not in order of time");
+            ensure!(sorted, "faults must be sorted by `at_s`");
         }
         Ok(())
     }
 
-    /// What is done in a round, counted from 0. Of several parts each comes once, in an order by the seed, before any
-    /// comes again.
+    /// Returns the faults of a round, counted from 0. With `parts`, each part runs once, in an
+    /// order determined by the seed, before any is repeated.
     pub fn faults_of(&self, round: u32) -> &[Fault] {
         let count = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
         let Some(turn) = round.checked_div(count) else {
@@ -363,8 +370,8 @@ impl Scenario {
         &order[(round % count) as usize].1.faults
     }
 
-    /// A quick run of the same. What it promises stays; how fast it was is a goal, and no floor: a machine that has other
-    /// work to do says nothing of that.
+    /// Converts the scenario to its smoke version. Correctness limits stay required. Timing limits
+    /// become goals, because timings on a busy machine are not meaningful.
     #[must_use]
     pub fn in_short(mut self) -> Self {
         let times: BTreeMap<String, f64> = self
@@ -388,19 +395,20 @@ impl Scenario {
         self
     }
 
-    /// The delay between machines of two sites, microseconds.
+    /// Returns the one-way delay between two sites, in microseconds.
     pub fn delay_us(&self, one: usize, other: usize) -> u64 {
         let between = self.of_pair(&self.wan.between_ms, (one, other));
         (between.unwrap_or(self.wan.inside_ms).max(0.0) * 1_000.0) as u64
     }
 
-    /// What passes between two machines of two sites, kilobits a second; 0 for no bound.
+    /// Returns the bandwidth between two machines at the given sites in kbit/s, or 0 if it is
+    /// unlimited.
     pub fn rate_kbit(&self, one: usize, other: usize) -> u64 {
         let between = self.of_pair(&self.wan.rate_kbit, (one, other));
         between.unwrap_or(0)
     }
 
-    /// What is said of two sites, in either order.
+    /// Looks up the value for a pair of sites, in either order.
     fn of_pair<T: Copy>(
         &self,
         said: &BTreeMap<String, T>,
@@ -413,7 +421,8 @@ impl Scenario {
             .copied()
     }
 
-    /// Agents of each site: with them, every talking customer has one and nobody is free.
+    /// Returns the number of agents per site that serves every active customer with the least spare
+    /// capacity.
     pub fn agents(&self) -> usize {
         let together = self.sites.len() * self.load.per_agent.max(1);
         (self.load.active + self.load.loyal + self.load.passing).div_ceil(together)

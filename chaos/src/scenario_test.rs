@@ -1,9 +1,9 @@
-//! Claims about scenarios.
+//! Tests of scenario parsing and of the built-in scenarios.
 
 use crate::scenario::*;
 
 #[test]
-fn ours_fit_and_every_row_has_one() {
+fn built_in_scenarios_are_valid_and_cover_every_row() {
     let rows: Vec<u32> = all().unwrap().iter().map(|it| it.row).collect();
     assert!(rows.is_sorted());
     for row in 1..=12 {
@@ -18,30 +18,30 @@ fn with(changed: &str, to: &str) -> anyhow::Result<Scenario> {
 }
 
 #[test]
-fn what_does_not_exist_is_refused() {
+fn unknown_names_are_rejected() {
     let refused = |changed, to| format!("{:#}", with(changed, to).unwrap_err());
-    assert!(refused("node = \"leader\"", "node = \"rio\"").contains("`rio` is no node"));
+    assert!(refused("node = \"leader\"", "node = \"rio\"").contains("`rio` is not a role or site"));
     assert!(refused("do = \"kill\"", "do = \"tickle\"").contains("tickle"));
-    assert!(refused("lost = 0", "last = 0").contains("`last` is no figure"));
-    assert!(refused("\"fra-sha\"", "\"fra-rio\"").contains("`fra-rio` is no pair"));
+    assert!(refused("lost = 0", "last = 0").contains("`last` is not a known metric"));
+    assert!(refused("\"fra-sha\"", "\"fra-rio\"").contains("`fra-rio` is not a pair"));
     assert!(refused("pause_ms", "pause_s").contains("pause_s"));
 }
 
 #[test]
-fn a_node_is_removed_only_where_another_one_was_added() {
+fn remove_requires_earlier_add() {
     let (_, text) = OURS.iter().find(|(name, _)| *name == "node-added").unwrap();
     let refused = parse("x", &text.replacen("do = \"add\"", "do = \"kill\"", 1)).unwrap_err();
-    assert!(format!("{refused:#}").contains("removed where none was added"));
+    assert!(format!("{refused:#}").contains("`remove` requires an earlier `add`"));
 }
 
 #[test]
-fn a_fault_that_comes_again_has_its_place_among_the_others() {
+fn repeated_faults_are_interleaved_in_time_order() {
     let scenario = find("owner-frozen").unwrap();
     let times: Vec<f64> = scenario.faults.iter().map(|fault| fault.at_s).collect();
     assert!(times.is_sorted());
     let freezes = |fault: &&Fault| matches!(fault.what, What::Freeze { .. });
     assert_eq!(scenario.faults.iter().filter(freezes).count(), 10);
-    // One at a time: two nodes of three go on.
+    // Only one node is frozen at a time, so two of three keep running.
     let wakes = scenario.faults.iter().skip(1).step_by(2);
     assert!(
         wakes
@@ -52,7 +52,7 @@ fn a_fault_that_comes_again_has_its_place_among_the_others() {
 }
 
 #[test]
-fn of_several_parts_each_comes_once_before_any_comes_again() {
+fn every_part_runs_once_before_any_repeats() {
     let mut scenario = find("everything").unwrap();
     let count = scenario.parts.len() as u32;
     let rounds = |scenario: &Scenario, from: u32| -> Vec<String> {
@@ -62,7 +62,7 @@ fn of_several_parts_each_comes_once_before_any_comes_again() {
             .collect()
     };
     let (first, second) = (rounds(&scenario, 0), rounds(&scenario, count));
-    assert_ne!(first, second, "in another order");
+    assert_ne!(first, second, "the second cycle uses a different order");
     let sorted = |mut rounds: Vec<String>| {
         rounds.sort();
         rounds.dedup();
@@ -75,14 +75,14 @@ fn of_several_parts_each_comes_once_before_any_comes_again() {
 }
 
 #[test]
-fn the_place_of_who_has_left_is_kept_as_long_as_the_scenario_says() {
+fn routing_config_uses_scenario_abandon_timeout() {
     let keeps = |name: &str| crate::load::floor(&find(name).unwrap());
-    assert!(keeps("clock-jumps").contains("gone = \"45s\""));
-    assert!(keeps("site-killed").contains("gone = \"120s\""));
+    assert!(keeps("clock-jumps").contains("abandon_timeout = \"45s\""));
+    assert!(keeps("site-killed").contains("abandon_timeout = \"120s\""));
 }
 
 #[test]
-fn of_everything_no_part_takes_more_than_a_majority_bears() {
+fn everything_scenarios_never_lose_quorum() {
     let scenarios = ["everything", "everything-far"].map(|name| find(name).unwrap());
     for part in scenarios.iter().flat_map(|scenario| &scenario.parts) {
         let mut away = Vec::new();
@@ -104,12 +104,12 @@ fn of_everything_no_part_takes_more_than_a_majority_bears() {
             away.dedup();
             assert!(away.len() <= 1 && !away.contains(&&Who::All), "{part:?}");
         }
-        assert!(away.is_empty(), "somebody stays away: {part:?}");
+        assert!(away.is_empty(), "a node is never restored: {part:?}");
     }
 }
 
 #[test]
-fn sites_have_as_many_nodes_as_the_scenario_says_and_neighbours_stand_apart() {
+fn nodes_are_assigned_to_sites_round_robin() {
     let single = find("site-killed").unwrap();
     let names = |scenario: &Scenario| -> Vec<String> {
         let nodes = 0..scenario.node_count();
@@ -122,11 +122,11 @@ fn sites_have_as_many_nodes_as_the_scenario_says_and_neighbours_stand_apart() {
     assert_eq!(double.site_of(4), "sha");
     assert_eq!(double.faults[0].what.whom(), [&Who::LeaderSite]);
     let refused = with("row = 1", "row = 1\nnodes = 0").unwrap_err();
-    assert!(format!("{refused:#}").contains("has 1 to"));
+    assert!(format!("{refused:#}").contains("must be between 1 and"));
 }
 
 #[test]
-fn delays_are_the_same_both_ways() {
+fn delays_are_symmetric() {
     let scenario = find("site-killed").unwrap();
     assert_eq!(scenario.sites, ["fra", "sha", "iad"]);
     assert_eq!(
@@ -137,7 +137,7 @@ fn delays_are_the_same_both_ways() {
 }
 
 #[test]
-fn a_line_carries_what_is_said_of_its_pair_both_ways() {
+fn bandwidth_limit_applies_to_its_site_pair_in_both_directions() {
     let wan = "[wan.rate_kbit]\n\"sha-fra\" = 2000\n\n[load]";
     let scenario = with("[load]", wan).unwrap();
     let rate = |one: &str, other: &str| {
@@ -147,11 +147,11 @@ fn a_line_carries_what_is_said_of_its_pair_both_ways() {
     assert_eq!((rate("fra", "sha"), rate("sha", "fra")), (2_000, 2_000));
     assert_eq!((rate("fra", "iad"), rate("fra", "fra")), (0, 0));
     let unknown = with("[load]", &wan.replace("sha-fra", "rio-fra")).unwrap_err();
-    assert!(format!("{unknown:#}").contains("`rio-fra` is no pair"));
+    assert!(format!("{unknown:#}").contains("`rio-fra` is not a pair"));
 }
 
 #[test]
-fn a_run_in_short_has_the_same_faults_sooner() {
+fn smoke_run_has_same_faults_on_shorter_schedule() {
     let scenario = find("site-isolated").unwrap();
     let short = scenario.clone().in_short();
     assert_eq!(short.faults.len(), scenario.faults.len());
@@ -160,7 +160,7 @@ fn a_run_in_short_has_the_same_faults_sooner() {
 }
 
 #[test]
-fn in_short_times_decide_nothing_and_promises_all() {
+fn smoke_run_requires_correctness_but_not_timing() {
     let short = find("leader-killed").unwrap().in_short();
     assert_eq!(short.floor.get("served_again_p99_ms"), None);
     assert_eq!(short.goal["served_again_p99_ms"], 1_500.0);

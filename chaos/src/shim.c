@@ -1,5 +1,5 @@
-/* Stands between a process and its C library: the wall clock, and the syncing of files.
- * What it does is read from a page that another process writes: three numbers of 64 bits.
+/* An LD_PRELOAD library that shifts the wall clock and delays or fails file syncs.
+ * Its settings are three 64-bit integers in a memory-mapped file that the harness writes.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -53,7 +53,7 @@ int clock_gettime(clockid_t clock, struct timespec *time)
     return got;
 }
 
-/* Whether this sync shall fail; each order to fail is used up once. */
+/* Applies the sync delay, then returns whether this sync must fail. Each failure decrements the counter. */
 static int fails(void)
 {
     int64_t delay_us = orders[SYNC_DELAY_US];

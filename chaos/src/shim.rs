@@ -1,7 +1,7 @@
-//! The shim: what stands between a node and its wall clock and the syncing of its files.
-//! Promise: it is compiled by the machine's C compiler when it is needed; a node under it behaves as without it until
-//! it is told otherwise.
-//! Not here: when it is told (`faults`); its C (`shim.c`).
+//! An `LD_PRELOAD` shim that injects wall clock and file sync faults into a node.
+//!
+//! The shim is compiled from `shim.c` on demand with the system C compiler. It has no effect until
+//! `faults` configures a fault through its control file.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -10,16 +10,17 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
 
-/// The compiler, by its usual name.
+/// The name of the system C compiler.
 const COMPILER: &str = "cc";
-/// The page that holds the orders.
+/// Size of the memory-mapped control file.
 const PAGE_BYTES: u64 = 4_096;
-/// Where each order stands in it.
+/// Byte offset of the clock shift in the control file. The next two constants locate the sync
+/// settings.
 const WALL_OFFSET: u64 = 0;
 const SYNC_DELAY: u64 = 8;
 const SYNC_FAILS: u64 = 16;
 
-/// Why there is none; nothing when there can be one.
+/// Returns the reason why the shim cannot be built on this machine, or `None` if it can.
 pub fn missing() -> Option<String> {
     let mut compiler = Command::new(COMPILER);
     let asked = compiler
@@ -29,26 +30,26 @@ pub fn missing() -> Option<String> {
         .status();
     let is_there = asked.is_ok_and(|status| status.success());
     (!is_there).then(|| {
-        format!("it needs a C compiler (`{COMPILER}`), for what stands before clock and disk")
+        format!("requires a C compiler (`{COMPILER}`) to build the clock and sync shim")
     })
 }
 
-/// The compiled library.
+/// The compiled shim library.
 pub struct Shim {
     library: PathBuf,
 }
 
-/// What one node under it is told.
+/// The control file that configures the shim for one node.
 pub struct Orders {
     file: File,
     path: PathBuf,
 }
 
 impl Shim {
-    /// Compiles it into a folder.
+    /// Compiles the shim into `dir`.
     ///
     /// # Errors
-    /// What the compiler says.
+    /// Fails with the compiler's output if compilation fails.
     pub fn compile(dir: &Path) -> anyhow::Result<Self> {
         let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
         std::fs::write(&source, include_str!("shim.c"))?;
@@ -61,17 +62,18 @@ impl Shim {
         let said = compiler
             .stdin(Stdio::null())
             .output()
-            .context("there is no C compiler")?;
+            .context("cannot run the C compiler")?;
         if !said.status.success() {
             bail!(
-                "the shim was not compiled: {}",
+                "failed to compile the shim: {}",
                 String::from_utf8_lossy(&said.stderr)
             );
         }
         Ok(Self { library })
     }
 
-    /// What a process needs in its environment to run under it, with orders in a file of this name.
+    /// Returns the environment variables that load the shim into a process with the given control
+    /// file.
     pub fn env(&self, orders: &Orders) -> Vec<(String, String)> {
         let text = |path: &Path| path.display().to_string();
         vec![
@@ -82,10 +84,10 @@ impl Shim {
 }
 
 impl Orders {
-    /// No order yet.
+    /// Creates a control file with no faults set.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn new(path: PathBuf) -> anyhow::Result<Self> {
         let mut options = File::options();
         let file = options
@@ -98,26 +100,26 @@ impl Orders {
         Ok(Self { file, path })
     }
 
-    /// The wall clock is so much ahead.
+    /// Sets the wall clock ahead by `shift_s` seconds, or behind if it is negative.
     ///
     /// # Errors
-    /// When the order cannot be written.
+    /// Fails if the control file cannot be written.
     pub fn shift_wall_s(&self, shift_s: f64) -> anyhow::Result<()> {
         self.order(WALL_OFFSET, (shift_s * 1e9) as i64)
     }
 
-    /// Every sync of a file takes so much longer.
+    /// Delays every file sync by `delay_ms` milliseconds.
     ///
     /// # Errors
-    /// When the order cannot be written.
+    /// Fails if the control file cannot be written.
     pub fn slow_syncs_ms(&self, delay_ms: f64) -> anyhow::Result<()> {
         self.order(SYNC_DELAY, (delay_ms * 1e3) as i64)
     }
 
-    /// So many syncs of a file fail.
+    /// Makes the next `count` file syncs fail.
     ///
     /// # Errors
-    /// When the order cannot be written.
+    /// Fails if the control file cannot be written.
     pub fn fail_syncs(&self, count: u32) -> anyhow::Result<()> {
         self.order(SYNC_FAILS, i64::from(count))
     }
@@ -131,9 +133,9 @@ impl Orders {
 mod tests {
     use super::*;
 
-    /// A process that is told to be an hour ahead, or to fail its syncs.
+    /// Runs real processes under the shim with a shifted clock and with a failing sync.
     #[test]
-    fn a_process_under_it_has_the_clock_and_the_disk_that_it_is_told() {
+    fn shim_shifts_clock_and_fails_syncs() {
         let dir = tempfile::tempdir().unwrap();
         let shim = Shim::compile(dir.path()).unwrap();
         let orders = Orders::new(dir.path().join("orders")).unwrap();
@@ -156,6 +158,6 @@ mod tests {
         assert!(syncs());
         orders.fail_syncs(1).unwrap();
         assert!(!syncs(), "one sync fails");
-        assert!(syncs(), "and no other");
+        assert!(syncs(), "later syncs succeed");
     }
 }

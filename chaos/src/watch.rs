@@ -1,6 +1,8 @@
-//! The watch: who leads which group, by the word of each node's own page, several times a second.
-//! Promise: the page of one node needs no other node, so that it is read while others are gone.
-//! Not here: what follows from it (`figures`).
+//! The cluster monitor: polls each node's metrics page several times per second to track leaders
+//! and commit indexes.
+//!
+//! A node serves its metrics page without contacting other nodes, so it stays readable while they
+//! are down. The samples are evaluated by `metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,58 +16,58 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::run::tell;
 
-/// Between two looks at each node.
+/// Interval between polls of each node.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// A page that is not there by then is none.
+/// Timeout for fetching a metrics page.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// A page is at most so long.
+/// Maximum number of bytes read from a metrics page.
 const PAGE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// A node was seen to lead a group.
+/// An observation that a node leads a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leads {
-    /// When.
+    /// When the leadership was first observed, in microseconds.
     pub at_us: u64,
-    /// `control`, or the cell's name.
+    /// The name of the group: `control` or a cell name.
     pub group: String,
-    /// In which term.
+    /// The Raft term.
     pub term: u64,
-    /// Who.
+    /// The name of the leader.
     pub node: String,
 }
 
-/// How far a node was in the cell when its page was read.
+/// A sample of a node's commit index for the monitored cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Look {
-    /// When.
+    /// When the sample was taken, in microseconds.
     pub at_us: u64,
-    /// Who.
+    /// The name of the node.
     pub node: String,
-    /// The last entry that it knew to be committed; none where it says nothing of the cell.
+    /// The node's commit index, or `None` if it reports no metrics for the cell.
     pub committed: Option<u64>,
 }
 
-/// How far a node's replica of the cell is.
+/// The log progress of a node's replica of the cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replica {
-    /// The last entry that it knows to be committed.
+    /// The commit index.
     pub committed: u64,
-    /// The last entry that it has applied.
+    /// The index of the last applied entry.
     pub applied: u64,
 }
 
-/// A watch that runs until it is dropped.
+/// Polls the nodes of a cluster until it is dropped.
 pub struct Watch {
     env: Env,
     judge: Judge,
-    /// The cell of which every look is kept.
+    /// The cell whose commit index is sampled.
     cell: String,
     known: Known,
-    /// Whoever is looked at, by the address of the page.
+    /// The name and polling task of each monitored node, by admin address.
     nodes: BTreeMap<String, (String, AbortOnDrop<()>)>,
 }
 
-/// What was seen.
+/// The observations collected so far.
 #[derive(Clone, Default)]
 struct Known {
     leads: Arc<Mutex<Vec<Leads>>>,
@@ -73,7 +75,7 @@ struct Known {
 }
 
 impl Watch {
-    /// Over nobody yet.
+    /// Creates a monitor without any nodes.
     pub fn new(env: &Env, judge: &Judge, cell: &str) -> Self {
         Self {
             env: env.clone(),
@@ -84,7 +86,8 @@ impl Watch {
         }
     }
 
-    /// Looks at a node of this name and admin address from now on, and no more at whoever had the address before.
+    /// Starts polling the node at the given admin address. This replaces any node that previously
+    /// had that address.
     pub fn follow(&mut self, name: &str, admin: &str) {
         if self
             .nodes
@@ -112,24 +115,26 @@ impl Watch {
         self.nodes.insert(admin.to_owned(), node);
     }
 
-    /// How far a node's replica is now, by its own page; none where that is not there or says nothing of the cell.
+    /// Fetches the current progress of a node's replica. Returns `None` if the metrics page is
+    /// unavailable or has no metrics for the cell.
     pub async fn replica(&self, admin: &str) -> Option<Replica> {
         let (env, admin, cell) = (self.env.clone(), admin.to_owned(), self.cell.clone());
         let asking = async move {
             let read = timeout(LOOK_TIMEOUT, page(&env, &admin)).await;
             Replica::read(&read.ok()?.ok()?, &cell)
         };
-        // Only there does a connection begin in the network of whoever watches.
+        // Spawn on the observer's executor, so that the connection originates in its network
+        // namespace.
         let asked = self.env.edge.spawn("look", asking);
         asked.await.ok()?
     }
 
-    /// How far each node was, look by look.
+    /// Returns all commit index samples.
     pub fn looks(&self) -> Vec<Look> {
         self.known.looks.lock().clone()
     }
 
-    /// Who leads a group, as far as was seen.
+    /// Returns the observed leader of `group` with the highest term.
     pub fn leader(&self, group: &str) -> Option<String> {
         let leads = self.known.leads.lock();
         let of_group = leads.iter().filter(|leads| leads.group == group);
@@ -137,7 +142,7 @@ impl Watch {
         last.map(|leads| leads.node.clone())
     }
 
-    /// Who was seen to lead, group by group in order of terms.
+    /// Returns all observed leaders, sorted by group and term.
     pub fn seen(&self) -> Vec<Leads> {
         let mut seen = self.known.leads.lock().clone();
         seen.sort_by(|one, other| (&one.group, one.term).cmp(&(&other.group, other.term)));
@@ -155,7 +160,7 @@ impl Replica {
 }
 
 impl Known {
-    /// Takes in what a node's page says at a moment.
+    /// Records the observations from one metrics page.
     fn read(&self, (at_us, node): (u64, &str), page: &str, cell: &str) {
         self.looks.lock().push(Look {
             at_us,
@@ -169,7 +174,7 @@ impl Known {
         }
     }
 
-    /// Keeps who leads a group in a term; whether that is news.
+    /// Records the leader of a group for a term. Returns true if that term was not yet recorded.
     fn is_new(&self, (at_us, node): (u64, &str), group: &str, term: u64) -> bool {
         let mut leads = self.leads.lock();
         let mut known = leads.iter();
@@ -196,7 +201,7 @@ async fn page(env: &Env, admin: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
-/// The groups that the node of a page leads, each with the term.
+/// Returns the groups, with their terms, that a metrics page reports its node as leading.
 fn led(page: &str) -> impl Iterator<Item = (&str, u64)> {
     page.lines().filter_map(move |line| {
         let rest = line.strip_prefix("antiphon_raft_is_leader{group=\"")?;
@@ -217,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_tells_which_groups_its_node_leads_in_which_term() {
+    fn parses_led_groups_and_terms_from_metrics() {
         let page = "antiphon_raft_is_leader{group=\"control\"} 0\n\
              antiphon_raft_is_leader{group=\"fra-c1\"} 1\n\
              antiphon_raft_is_leader{group=\"sha-c1\"} 1\n\
@@ -230,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_tells_how_far_its_node_is_in_a_cell_of_which_it_has_a_replica() {
+    fn parses_replica_progress_from_metrics() {
         let page = "antiphon_raft_commit_index{group=\"fra-c1\"} 12\n\
              antiphon_raft_applied_index{group=\"fra-c1\"} 9\n\
              antiphon_raft_commit_index{group=\"sha-c1\"} 4\n";
@@ -244,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_of_a_group_has_one_leader_and_the_first_moment_counts() {
+    fn records_only_first_observation_of_each_term() {
         let known = Known::default();
         assert!(known.is_new((10, "a"), "fra-c1", 1));
         assert!(!known.is_new((20, "a"), "fra-c1", 1));

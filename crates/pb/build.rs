@@ -1,9 +1,9 @@
-//! Compiles every schema under `proto/` with protox, so that no protoc is needed.
+//! Compiles every schema under `proto/` with protox, so the build does not need `protoc`.
 
 use std::path::{Path, PathBuf};
 
 fn schemas(folder: &Path, found: &mut Vec<PathBuf>) {
-    let entries = std::fs::read_dir(folder).expect("the proto folder is part of the repository");
+    let entries = std::fs::read_dir(folder).expect("the proto directory is part of the repository");
     for entry in entries {
         let path = entry.expect("a directory entry can be read").path();
         if path.is_dir() {
@@ -25,11 +25,11 @@ fn main() {
     files.sort();
     let descriptors = match protox::compile(&files, [&root]) {
         Ok(descriptors) => descriptors,
-        Err(error) => panic!("the schemas do not compile: {error:?}"),
+        Err(error) => panic!("failed to compile the schemas: {error:?}"),
     };
     #[allow(
         clippy::disallowed_methods,
-        reason = "cargo passes OUT_DIR in no other way"
+        reason = "Cargo provides OUT_DIR only through the environment"
     )]
     let out = PathBuf::from(std::env::var("OUT_DIR").expect("cargo sets OUT_DIR"));
     let bytes = prost::Message::encode_to_vec(&descriptors);
@@ -37,5 +37,5 @@ fn main() {
     prost_build::Config::new()
         .bytes(["."])
         .compile_fds(descriptors)
-        .expect("prost generates code from checked descriptors");
+        .expect("prost can generate code from validated descriptors");
 }

@@ -1,12 +1,14 @@
-//! Generates tonic services over the messages of `pb`: the public API's for very many streams, those
-//! between nodes and hooks for few busy ones.
+//! Generates the tonic services for the protobuf messages.
+//!
+//! The public API uses a codec with small buffers because it has many mostly idle streams. Peer and
+//! hook services have few, busy streams and use the default codec.
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
 fn main() {
     let all = FileDescriptorSet::decode(pb::DESCRIPTORS)
-        .expect("pb carries the descriptors that it was generated from");
+        .expect("the embedded descriptors are valid");
     let (public, others) = all
         .file
         .into_iter()
@@ -24,5 +26,5 @@ fn generate(file: Vec<prost_types::FileDescriptorProto>, codec: &str) {
         .extern_path(".antiphon.raft.v1", "::pb::raft::v1")
         .extern_path(".antiphon.store.v1", "::pb::store::v1")
         .compile_fds(descriptors)
-        .expect("tonic generates services from checked descriptors");
+        .expect("tonic can generate services from validated descriptors");
 }

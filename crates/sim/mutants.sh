@@ -1,14 +1,22 @@
 #!/usr/bin/env bash
-# Plants bugs, one after the other, and says which seed finds each.
+# Enables mutants (deliberate bugs) one at a time and reports the first seed that detects each.
 #
 #   crates/sim/mutants.sh [NAME...] [--few N] [--seeds N] [--hours H] [--table]
 #
-# Without a name every bug of `sim --mutants` is planted; with --few so many of them, others each day until all had
-# their turn: that is the job to run beside the gate. For each, seeds are run from 1 on until one is violated that
-# holds without the bug, N at most, 100 where nothing is said. HOURS are simulated hours of faults for each seed; where
-# nothing is said, as many as the bug needs. JOBS seeds run at a time, one where nothing is said. After SECONDS_MAX, if
-# that is set, no further bug is planted: the last line says how many that left out. With --table what was found is
-# written to MUTANTS.md beside this script. Exit code 1 when a bug was not found, and when none was planted.
+# A seed detects a mutant if it reports a violation with the mutant enabled and passes without it.
+#
+#   NAME...      Mutants to test. Default: all that `sim --mutants` lists.
+#   --few N      Test only N mutants, rotating through the list daily. Intended for a separate CI job.
+#   --seeds N    Try seeds 1 to N for each mutant. Default: 100.
+#   --hours H    Simulated hours of faults per seed. Default: what the mutant needs.
+#   --table      Write the results to MUTANTS.md in this directory.
+#
+# Environment:
+#   JOBS         Seeds to run in parallel. Default: 1.
+#   SECONDS_MAX  Start no further mutant after this many seconds. The last line counts those skipped.
+#   SIM          Path of the `sim` binary. Default: build it.
+#
+# Exits with 1 if a mutant was not detected or none was tested.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 seeds=100
@@ -18,9 +26,9 @@ table=false
 names=()
 while [ $# -gt 0 ]; do
     case $1 in
-    --seeds) seeds=${2:?how many seeds} && shift ;;
-    --hours) hours=${2:?how many hours} && shift ;;
-    --few) few=${2:?how many bugs} && shift ;;
+    --seeds) seeds=${2:?--seeds needs a number} && shift ;;
+    --hours) hours=${2:?--hours needs a number} && shift ;;
+    --few) few=${2:?--few needs a number} && shift ;;
     --table) table=true ;;
     *) names+=("$1") ;;
     esac
@@ -41,81 +49,81 @@ if [ ${#names[@]} -eq 0 ]; then
         names=("${names[@]:0:few}")
     fi
 fi
-until=$(($(date +%s) + ${SECONDS_MAX:-864000}))
-kept=$(mktemp -d)
-export SIM kept
+deadline=$(($(date +%s) + ${SECONDS_MAX:-864000}))
+logs=$(mktemp -d)
+export SIM logs
 
-# Whether a seed holds for so many hours of these faults with nothing planted: else what it finds is not the bug. Each is run once.
-holds() {
-    local seed=$1 hours=$2 faults=$3 control="$kept/control-$1-$2-$3"
+# Succeeds if the seed passes without any mutant. Otherwise its violation cannot be attributed to one. Results are cached.
+passes_without_mutant() {
+    local seed=$1 hours=$2 faults=$3 control="$logs/control-$1-$2-$3"
     if [ ! -e "$control" ]; then
         if timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" >"$control.txt" 2>&1; then
-            echo holds >"$control"
+            echo passed >"$control"
         else
-            echo "seed $seed of $hours h does not hold with nothing planted: see $control.txt" >&2
-            echo broken >"$control"
+            echo "seed $seed ($hours h) fails without any mutant: see $control.txt" >&2
+            echo failed >"$control"
         fi
     fi
-    [ "$(cat "$control")" = holds ]
+    [ "$(cat "$control")" = passed ]
 }
 
-# Runs one seed of a planted bug, unless an earlier one has found it.
-one() {
-    local name=$1 hours=$2 faults=$3 seed=$4 out="$kept/$1-$4.txt" code=0
-    [ -e "$kept/found-$name" ] && return 0
+# Runs one seed with a mutant enabled, unless another seed has already detected it.
+run_seed() {
+    local name=$1 hours=$2 faults=$3 seed=$4 out="$logs/$1-$4.txt" code=0
+    [ -e "$logs/found-$name" ] && return 0
     timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
-    echo "$seed" >>"$kept/ran-$name"
-    if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && holds "$seed" "$hours" "$faults"; then
-        echo "$seed" >>"$kept/found-$name"
+    echo "$seed" >>"$logs/ran-$name"
+    if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$hours" "$faults"; then
+        echo "$seed" >>"$logs/found-$name"
     else
-        [ "$code" -le 1 ] || echo "$name: seed $seed ended with code $code: $(tail -n 1 "$out")" >&2
+        [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
         rm "$out"
     fi
 }
-export -f holds one
+export -f passes_without_mutant run_seed
 
 commit=$(git rev-parse --short HEAD)
-planted=0
+tested=0
 missed=0
-: >"$kept/took"
-: >"$kept/rows"
+: >"$logs/took"
+: >"$logs/rows"
 for name in "${names[@]}"; do
-    row=$(grep -P "^$name\t" <<<"$list") || { echo "no planted bug is called $name" >&2 && exit 2; }
-    [ "$(date +%s)" -lt "$until" ] || continue
-    planted=$((planted + 1))
-    of_bug=${hours:-$(cut -f2 <<<"$row" | awk '{ print $1 / 60 }')}
+    row=$(grep -P "^$name\t" <<<"$list") || { echo "unknown mutant: $name" >&2 && exit 2; }
+    [ "$(date +%s)" -lt "$deadline" ] || continue
+    tested=$((tested + 1))
+    mutant_hours=${hours:-$(cut -f2 <<<"$row" | awk '{ print $1 / 60 }')}
     faults=$(cut -f4 <<<"$row")
-    seq 1 "$seeds" | xargs -P "$jobs" -I{} bash -c 'one "$@"' _ "$name" "$of_bug" "$faults" {}
-    if [ -e "$kept/found-$name" ]; then
-        seed=$(sort -n "$kept/found-$name" | head -n 1)
-        out="$kept/$name-$seed.txt"
+    seq 1 "$seeds" | xargs -P "$jobs" -I{} bash -c 'run_seed "$@"' _ "$name" "$mutant_hours" "$faults" {}
+    if [ -e "$logs/found-$name" ]; then
+        seed=$(sort -n "$logs/found-$name" | head -n 1)
+        out="$logs/$name-$seed.txt"
         rule=$(sed -n 's/^violation: //p' "$out" | head -n 1)
-        of_cell=$(sed -n 's/^ *rule: //p' "$out" | head -n 1)
-        [ "$rule" != "the rules of the cell" ] || rule=$of_cell
-        echo "$name found by seed $seed after $(wc -l <"$kept/ran-$name") seeds: $rule"
-        echo "$seed" >>"$kept/took"
-        echo "| $name | $(cut -f3 <<<"$row") | $seed | $rule | $commit |" >>"$kept/rows"
+        machine_rule=$(sed -n 's/^ *rule: //p' "$out" | head -n 1)
+        [ "$rule" != "state machine invariants" ] || rule=$machine_rule
+        echo "$name found by seed $seed after $(wc -l <"$logs/ran-$name") seeds: $rule"
+        echo "$seed" >>"$logs/took"
+        echo "| $name | $(cut -f3 <<<"$row") | $seed | $rule | $commit |" >>"$logs/rows"
     else
         echo "$name NOT FOUND in $seeds seeds"
-        echo "$((seeds + 1))" >>"$kept/took"
-        echo "| $name | $(cut -f3 <<<"$row") | not in $seeds | | $commit |" >>"$kept/rows"
+        echo "$((seeds + 1))" >>"$logs/took"
+        echo "| $name | $(cut -f3 <<<"$row") | not in $seeds | | $commit |" >>"$logs/rows"
         missed=$((missed + 1))
     fi
 done
-median=$(sort -n "$kept/took" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
-told="$planted planted, $missed not found, median ${median:-0} seeds"
-[ "$planted" -eq ${#names[@]} ] || told+=", $((${#names[@]} - planted)) not planted within $SECONDS_MAX s"
-echo "$told, kept in $kept"
+median=$(sort -n "$logs/took" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
+summary="$tested tested, $missed not found, median ${median:-0} seeds"
+[ "$tested" -eq ${#names[@]} ] || summary+=", $((${#names[@]} - tested)) not started within $SECONDS_MAX s"
+echo "$summary, logs in $logs"
 if "$table"; then
     file="$here/MUTANTS.md"
     {
         sed '/^| --- /q' "$file"
-        # Rows of other bugs stay as they are.
+        # Keep the existing rows of mutants that were not tested.
         {
-            sed '1,/^| --- /d' "$file" | grep -vFf <(cut -d'|' -f1,2 "$kept/rows" | sed 's/$/|/') || true
-            cat "$kept/rows"
+            sed '1,/^| --- /d' "$file" | grep -vFf <(cut -d'|' -f1,2 "$logs/rows" | sed 's/$/|/') || true
+            cat "$logs/rows"
         } | sort
-    } >"$kept/table"
-    cp "$kept/table" "$file"
+    } >"$logs/table"
+    cp "$logs/table" "$file"
 fi
-[ "$missed" -eq 0 ] && [ "$planted" -gt 0 ]
+[ "$missed" -eq 0 ] && [ "$tested" -gt 0 ]

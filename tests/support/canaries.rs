@@ -1,11 +1,12 @@
-//! Canaries: words that people write, are called or hold, and the forms in which they would show in a log.
-//! Promise: a canary is found as it is, escaped, as numbers, in hex and in base64.
-//! Not here: who sings them (`metrics`, and `node`'s own test, which shares this file).
+//! Canary strings that stand in for user data, and a search for them in logs and other output.
+//!
+//! The search finds a canary verbatim, escaped, as decimal bytes, in hex and in base64. The
+//! `metrics` tests use this file, and a test in the `server` crate also includes it.
 
 use std::fmt::Write as _;
 
-/// Every word that must not be seen, in what people write, are called or hold. Not ASCII alone, so that
-/// escapes show.
+/// One canary for each kind of sensitive value, such as names, message texts and tokens. Most
+/// contain a non-ASCII character so that escaped forms differ.
 pub const CANARIES: [&str; 10] = [
     "Kanari\u{e9}-customer-key",
     "Kanari\u{e9}-display-name",
@@ -19,8 +20,8 @@ pub const CANARIES: [&str; 10] = [
     "Kanari-bearer-token",
 ];
 
-/// The forms in which bytes get into a log: as they are, escaped as Rust and JSON do, as numbers, in hex and
-/// in base64 at each of its three alignments.
+/// Returns the encodings in which a canary could reach a log: verbatim, with Rust and JSON escapes,
+/// as decimal bytes, in hex, and in base64 at each of the three alignments.
 pub fn forms(canary: &str) -> Vec<String> {
     let bytes = canary.as_bytes();
     let mut forms = vec![
@@ -43,7 +44,8 @@ pub fn forms(canary: &str) -> Vec<String> {
     forms
 }
 
-/// The part of the base64 form that stays the same when `skip` bytes stand before a multiple of three.
+/// Encodes the complete three-byte groups after the first `skip` bytes as base64. This part of the
+/// encoding does not depend on the surrounding bytes.
 fn base64_core(bytes: &[u8], skip: usize) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::new();
@@ -56,7 +58,7 @@ fn base64_core(bytes: &[u8], skip: usize) -> String {
     text
 }
 
-/// Every form of every canary that `said` holds.
+/// Returns a description of each canary encoding found in `text`, with the line that contains it.
 pub fn sung(said: &str) -> Vec<String> {
     let mut found = Vec::new();
     for canary in CANARIES {

@@ -1,6 +1,6 @@
-//! Support: clusters and replays of the tests, and waiting for conditions.
-//! Promise: a cluster that a failed test leaves behind prints what its nodes said.
-//! Not here: starting processes (`cluster`).
+//! Test support: clusters, replays, CLI calls and waiting for conditions.
+//!
+//! If a test panics, its cluster prints the nodes' logs. `cluster` starts the processes.
 
 pub mod canaries;
 pub mod people;
@@ -20,30 +20,31 @@ use tokio::time::{Instant, interval, timeout};
 
 use crate::cluster::{LocalCluster, Setup};
 
-/// A busy machine of two processors needs a multiple of what it takes alone.
+/// Default timeout for waits. It is generous because a busy two-core machine is several times
+/// slower than an idle one.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// A replay with faults is over within this.
+/// Timeout for a replay during which faults are injected.
 pub const REPLAY_PATIENCE: Duration = Duration::from_secs(150);
-/// Between two looks at a condition.
+/// Interval between checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// The program under test.
+/// Returns the path of the `antiphon` binary under test.
 pub fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_antiphon"))
 }
 
-/// How a command of the program ended.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct Ended {
-    /// The exit code.
+    /// The exit code, or `None` if a signal killed the process.
     pub code: Option<i32>,
-    /// Data.
+    /// Standard output, which carries the results.
     pub stdout: String,
-    /// Talk.
+    /// Standard error, which carries progress and error messages.
     pub stderr: String,
 }
 
-/// Runs a command of the program to its end, with nobody to answer questions.
+/// Runs an `antiphon` command to completion, with no stdin for confirmation prompts.
 pub async fn run(arguments: &[&str]) -> anyhow::Result<Ended> {
     let mut command = Command::new(binary());
     command.args(arguments).stdin(Stdio::null());
@@ -56,47 +57,48 @@ pub async fn run(arguments: &[&str]) -> anyhow::Result<Ended> {
     })
 }
 
-/// A file of the tests' own data.
+/// Returns the path of a file in `tests/data`.
 pub fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../tests/data")
         .join(name)
 }
 
-/// An empty folder on a disk.
+/// Creates an empty temporary directory on disk.
 pub fn folder() -> anyhow::Result<TempDir> {
     let made = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
-    made.context("cannot make a folder")
+    made.context("cannot create a temporary directory")
 }
 
-/// Three nodes in a folder of their own.
+/// A three-node cluster in its own temporary directory.
 pub struct TestCluster {
     cluster: LocalCluster,
-    /// Removed when the test ends.
+    /// The directory, which is removed when the cluster is dropped.
     _dir: TempDir,
 }
 
 impl TestCluster {
-    /// With the sample floor plan.
+    /// Starts a cluster with the sample routing configuration.
     pub async fn start() -> anyhow::Result<Self> {
         Self::start_with(Setup::default()).await
     }
 
-    /// As it is set up.
+    /// Starts a cluster with the given options.
     pub async fn start_with(setup: Setup) -> anyhow::Result<Self> {
         let dir = folder()?;
         let cluster = LocalCluster::start(binary(), dir.path(), &setup).await?;
         Ok(Self { cluster, _dir: dir })
     }
 
-    /// A client that prefers one node and falls back on the others.
+    /// Returns a client that prefers the node at index `at` and fails over to the others.
     pub fn client_at(&self, at: usize) -> anyhow::Result<Client> {
         let mut addresses = self.cluster.addresses();
         addresses.rotate_left(at);
         Ok(Client::connect(addresses, Options::default())?)
     }
 
-    /// Conversations that agents have taken so far, by any node that answers.
+    /// Returns the number of conversations answered so far, from the first node that responds, or 0
+    /// if none does.
     pub async fn answered(&self) -> u64 {
         for at in 0..self.cluster.nodes.len() {
             if let Ok(status) = self.cluster.status(at).await {
@@ -107,43 +109,44 @@ impl TestCluster {
         0
     }
 
-    /// Stops a node's process where it is, as on a machine that hangs; returns when it stands still.
+    /// Pauses a node's process with SIGSTOP, to simulate a hang, and waits until it has stopped.
     pub async fn freeze(&self, at: usize) -> anyhow::Result<()> {
         let pid = self.signal(at, "-STOP").await?;
-        until("a process that stands still", || async {
-            // The state follows the name, which is in brackets.
+        until("the process to stop", || async {
+            // The process state follows the command name, which is in parentheses.
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
             stat.is_ok_and(|stat| stat.contains(") T "))
         })
         .await
     }
 
-    /// Asks a node's process to read its configuration again.
+    /// Sends SIGHUP to make a node reload its configuration.
     pub async fn hang_up(&self, at: usize) -> anyhow::Result<()> {
         self.signal(at, "-HUP").await?;
         Ok(())
     }
 
-    /// Lets a node's process go on.
+    /// Resumes a paused node's process with SIGCONT.
     pub async fn thaw(&self, at: usize) -> anyhow::Result<()> {
         self.signal(at, "-CONT").await?;
         Ok(())
     }
 
     async fn signal(&self, at: usize, signal: &str) -> anyhow::Result<u32> {
-        let pid = self.cluster.pid(at).context("the node does not run")?;
+        let pid = self.cluster.pid(at).context("the node is not running")?;
         let mut kill = Command::new("kill");
         let sent = kill.args([signal, &pid.to_string()]).status().await?;
-        ensure!(sent.success(), "`kill {signal} {pid}` ended with {sent}");
+        ensure!(sent.success(), "`kill {signal} {pid}` failed with {sent}");
         Ok(pid)
     }
 
-    /// Waits until a replay keeps agents busy.
+    /// Waits until agents have answered at least ten conversations, which shows that a replay is
+    /// under way.
     pub async fn busy(&self) -> anyhow::Result<()> {
-        until("agents at work", || async { self.answered().await >= 10 }).await
+        until("agents to answer ten conversations", || async { self.answered().await >= 10 }).await
     }
 
-    /// Replays the tests' dialogues at all three nodes.
+    /// Starts a replay of the test dialogues against all three nodes.
     pub fn replay(&self, arguments: &[&str]) -> anyhow::Result<Replay> {
         let child = Command::new(binary())
             .arg("replay")
@@ -182,25 +185,26 @@ impl Drop for TestCluster {
     }
 }
 
-/// A replay that runs.
+/// A running `antiphon replay` process.
 pub struct Replay {
     child: Child,
 }
 
 impl Replay {
-    /// Whether it still plays.
+    /// Returns true if the replay is still running.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Waits for its end and asserts that every transcript read back exactly as it was said.
+    /// Waits for the replay to finish and checks that every transcript matched. Returns the JSON
+    /// summary.
     pub async fn ends_exactly(self) -> anyhow::Result<Value> {
         let ended = timeout(REPLAY_PATIENCE, self.child.wait_with_output()).await;
-        let ended = ended.context("the replay does not end")??;
+        let ended = ended.context("timed out waiting for the replay to finish")??;
         let said = String::from_utf8_lossy(&ended.stderr);
         ensure!(
             ended.status.success(),
-            "the replay ended with {}:\n{said}",
+            "the replay failed with {}:\n{said}",
             ended.status
         );
         let summary: Value = serde_json::from_slice(&ended.stdout)?;
@@ -211,7 +215,7 @@ impl Replay {
     }
 }
 
-/// Turns of the tests' dialogues.
+/// Returns the total number of turns in the test dialogues.
 fn turns() -> anyhow::Result<usize> {
     let mut turns = 0;
     for name in ["dialogues-en.jsonl", "dialogues-zh.jsonl"] {
@@ -223,7 +227,7 @@ fn turns() -> anyhow::Result<usize> {
     Ok(turns)
 }
 
-/// Waits until a condition holds.
+/// Polls until `condition` is true. Fails after `TIMEOUT` with an error that includes `what`.
 pub async fn until<F, Fut>(what: &str, mut condition: F) -> anyhow::Result<()>
 where
     F: FnMut() -> Fut,
@@ -233,15 +237,15 @@ where
     let mut look = interval(LOOK_EVERY);
     while !condition().await {
         if Instant::now() >= deadline {
-            bail!("{what}: not within {PATIENCE:?}");
+            bail!("timed out waiting for {what} after {PATIENCE:?}");
         }
         look.tick().await;
     }
     Ok(())
 }
 
-/// Waits for one thing.
+/// Awaits a future. Fails after `TIMEOUT` with an error that includes `what`.
 pub async fn within<T>(what: &str, wait: impl Future<Output = T>) -> anyhow::Result<T> {
     let waited = timeout(PATIENCE, wait).await;
-    waited.with_context(|| format!("{what}: not within {PATIENCE:?}"))
+    waited.with_context(|| format!("timed out waiting for {what} after {PATIENCE:?}"))
 }

@@ -1,6 +1,7 @@
-//! People: customers and agents of the tests, through the SDK.
-//! Promise: each wait has a deadline and names what it waits for.
-//! Not here: what they do wrong (the tests).
+//! Helpers that act as customers and agents through the SDK.
+//!
+//! Every wait has a deadline, and its error names what it was waiting for. Invalid behavior is
+//! written in the individual tests.
 
 use anyhow::bail;
 use client::api::{self, ErrorReason};
@@ -8,13 +9,14 @@ use client::{AgentDesk, CallError, Client, DeskEvent, DeskLogin};
 
 use super::within;
 
-/// Opens a conversation on the sample plan's German line, which three agents serve.
+/// Opens a conversation in the sample configuration's German queue, which three agents serve.
+/// Returns its ID.
 pub async fn open(client: &Client, customer: &str, text: &str) -> anyhow::Result<String> {
     let opened = client.customer().open(opening(customer, text)).await?;
     Ok(opened.conversation_id)
 }
 
-/// What `open` asks.
+/// Builds the request that `open` sends.
 pub fn opening(customer: &str, text: &str) -> api::OpenRequest {
     api::OpenRequest {
         account: "web-de".to_owned(),
@@ -25,7 +27,7 @@ pub fn opening(customer: &str, text: &str) -> api::OpenRequest {
     }
 }
 
-/// A message for a conversation.
+/// Builds a request to send `text` to a conversation.
 pub fn message(conversation_id: &str, text: &str) -> api::SendRequest {
     api::SendRequest {
         conversation_id: conversation_id.to_owned(),
@@ -34,7 +36,7 @@ pub fn message(conversation_id: &str, text: &str) -> api::SendRequest {
     }
 }
 
-/// Takes a seat and waits until the desk is ready; the session.
+/// Signs an agent in and waits until the session is ready. Returns the session and its number.
 pub async fn seat(client: &Client, agent: &str) -> anyhow::Result<(AgentDesk, u64)> {
     let mut desk = client.agent().desk(DeskLogin {
         agent: agent.to_owned(),
@@ -51,16 +53,16 @@ pub async fn seat(client: &Client, agent: &str) -> anyhow::Result<(AgentDesk, u6
     }
 }
 
-/// The next event of a desk that works.
+/// Returns the next event of an agent session. Fails if the session ends.
 pub async fn event(desk: &mut AgentDesk) -> anyhow::Result<DeskEvent> {
-    match within("an event at the desk", desk.next()).await? {
-        Some(DeskEvent::Ended(error)) => bail!("the desk ended: {error}"),
+    match within("an agent session event", desk.next()).await? {
+        Some(DeskEvent::Ended(error)) => bail!("the agent session ended: {error}"),
         Some(event) => Ok(event),
-        None => bail!("the desk ended"),
+        None => bail!("the agent session ended"),
     }
 }
 
-/// The next offer at a desk.
+/// Returns the next offer of an agent session, skipping other events.
 pub async fn offer(desk: &mut AgentDesk) -> anyhow::Result<api::Offer> {
     loop {
         if let DeskEvent::Offer(offer) = event(desk).await? {
@@ -69,7 +71,7 @@ pub async fn offer(desk: &mut AgentDesk) -> anyhow::Result<api::Offer> {
     }
 }
 
-/// Opens a conversation and lets the agent take it; its id and owner epoch.
+/// Opens a conversation and has the agent accept it. Returns its ID and owner epoch.
 pub async fn taken(
     client: &Client,
     desk: &mut AgentDesk,
@@ -80,17 +82,17 @@ pub async fn taken(
     let done = desk.accept(&offered).await?;
     anyhow::ensure!(
         done.conversation_id == id,
-        "another conversation was offered"
+        "the agent was offered a different conversation"
     );
     Ok((id, done.owner_epoch))
 }
 
-/// The reason of a call that must be refused.
+/// Returns the error reason of a refused call. Panics if the call succeeded.
 pub fn reason<T: std::fmt::Debug>(answer: Result<T, CallError>) -> ErrorReason {
     refusal(answer).reason
 }
 
-/// The refusal of a call that must be refused.
+/// Returns the error of a refused call. Panics if the call succeeded.
 pub fn refusal<T: std::fmt::Debug>(answer: Result<T, CallError>) -> CallError {
-    answer.expect_err("the call was to be refused")
+    answer.expect_err("the call should have been refused")
 }

@@ -1,6 +1,7 @@
-//! Raw: streams of the generated stubs, for clients that misbehave.
-//! Promise: nothing is read unless the test reads it; nothing resumes.
-//! Not here: clients as they should be (`client`).
+//! Streams built directly on the generated gRPC stubs, for simulating misbehaving clients.
+//!
+//! Unlike the SDK in the `client` crate, these streams read only when the test does, and never
+//! reconnect.
 
 use anyhow::Context as _;
 use client::api::{self, attach_request, attach_response, work_request, work_response};
@@ -13,10 +14,11 @@ use tonic::{Status, Streaming};
 
 use super::within;
 
-/// Windows of HTTP/2 as its standard sets them: little is on the way to who does not read.
+/// The default HTTP/2 window size. A small window limits how much data is in flight to a client
+/// that does not read.
 const WINDOW_BYTES: u32 = 65_535;
 
-/// A connection to one node.
+/// Connects to one node.
 pub async fn connect(address: &str) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .initial_stream_window_size(WINDOW_BYTES)
@@ -24,47 +26,47 @@ pub async fn connect(address: &str) -> anyhow::Result<Channel> {
     Ok(endpoint.connect().await?)
 }
 
-/// One attach stream.
+/// A raw conversation stream.
 pub struct Attached {
-    /// What goes up.
+    /// Sends requests to the server.
     pub up: mpsc::Sender<api::AttachRequest>,
-    /// What comes down.
+    /// Receives responses from the server.
     pub down: Streaming<api::AttachResponse>,
 }
 
 impl Attached {
-    /// Opens a stream whose first message is `first`. The answer is not read yet.
+    /// Opens a stream and sends `first` as its first message, without reading a response.
     pub async fn open(channel: Channel, first: attach_request::Request) -> Result<Self, Status> {
         let (up, ups) = mpsc::channel(8);
         let request = Some(first);
-        // The queue is empty: it takes the first message.
+        // The channel is empty, so this send cannot fail.
         up.try_send(api::AttachRequest { request }).ok();
         let mut stub = ConversationServiceClient::new(channel);
         let down = stub.attach(ReceiverStream::new(ups)).await?.into_inner();
         Ok(Self { up, down })
     }
 
-    /// Follows a conversation from its beginning, and reads the welcome.
+    /// Observes a conversation from its beginning, and reads the welcome.
     pub async fn observe(channel: Channel, conversation_id: &str) -> anyhow::Result<Self> {
         let mut attached = Self::open(channel, begin(conversation_id, 0, true)).await?;
         let first = attached.next().await?.context("the stream ended")?;
         anyhow::ensure!(
             matches!(first, attach_response::Response::Welcome(_)),
-            "it began with {first:?}"
+            "expected a welcome, got {first:?}"
         );
         Ok(attached)
     }
 
-    /// The next message; none at the stream's end.
+    /// Returns the next response, or `None` at the end of the stream.
     pub async fn next(&mut self) -> anyhow::Result<Option<attach_response::Response>> {
-        let message = within("a message of the stream", self.down.message()).await??;
+        let message = within("a stream message", self.down.message()).await??;
         Ok(message.and_then(|message| message.response))
     }
 
-    /// Reads on until the server ends the stream; how it did.
+    /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = self.next().await?.context("it broke off without a word")?;
+            let message = self.next().await?.context("the stream closed without an end message")?;
             if let attach_response::Response::Ended(ended) = message {
                 return Ok(ended);
             }
@@ -72,7 +74,7 @@ impl Attached {
     }
 }
 
-/// The first message as it should be.
+/// Builds a valid first message for a conversation stream.
 pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> attach_request::Request {
     attach_request::Request::Begin(api::AttachBegin {
         conversation_id: conversation_id.to_owned(),
@@ -81,14 +83,14 @@ pub fn begin(conversation_id: &str, cursor: u64, observe: bool) -> attach_reques
     })
 }
 
-/// One Work stream.
+/// A raw agent session stream.
 pub struct Desk {
     _up: mpsc::Sender<api::WorkRequest>,
     down: Streaming<api::WorkResponse>,
 }
 
 impl Desk {
-    /// One more device of an agent who is logged in. It reads the welcome and nothing else.
+    /// Connects an additional device for an agent that is signed in, and reads only the welcome.
     pub async fn open(channel: Channel, agent: &str, device: &str) -> anyhow::Result<Self> {
         let (up, ups) = mpsc::channel(8);
         let hello = work_request::Request::Hello(api::LogInRequest {
@@ -105,16 +107,16 @@ impl Desk {
         let first = first.and_then(|first| first.response);
         anyhow::ensure!(
             matches!(first, Some(work_response::Response::Welcome(_))),
-            "it began with {first:?}"
+            "expected a welcome, got {first:?}"
         );
         Ok(Self { _up: up, down })
     }
 
-    /// Reads on until the server ends the stream; how it did.
+    /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = within("a message of the desk", self.down.message()).await??;
-            let message = message.context("it broke off without a word")?;
+            let message = within("an agent session message", self.down.message()).await??;
+            let message = message.context("the stream closed without an end message")?;
             if let Some(work_response::Response::Ended(ended)) = message.response {
                 return Ok(ended);
             }

@@ -1,5 +1,8 @@
-//! What the nodes of a run did: who led, who went on that should not, and how exactly their timers ran.
-//! Not here: how clients fared (`figures`), looking at the nodes (`watch`).
+//! Node-side metrics: leader changes, drain outcomes, nodes that kept running after a failed sync,
+//! and timer accuracy.
+//!
+//! Client-side metrics are in the parent module. The `monitor` module collects the samples from the
+//! nodes.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +11,25 @@ use sim::judge::history::{Call, Outcome};
 use super::Course;
 use crate::watch::{Leads, Look};
 
-/// A node whose disk has failed a sync takes nothing more after this.
+/// After a failed sync, a node must stop committing entries within this time.
 const STOPS_WITHIN_US: u64 = 1_000_000;
 
-/// How an attempt to empty a node ended.
+/// The outcome of an attempt to drain a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Emptied {
-    /// It is empty.
+    /// The node was drained.
     Done,
-    /// Certainly not begun.
+    /// The request was refused, so the drain did not start.
     Refused,
-    /// Nobody said, or not in time.
+    /// The command gave no definite result, or timed out.
     Unclear,
 }
 
 impl Emptied {
-    /// By the exit code of the command.
+    /// Maps the exit code of the drain command to an outcome.
     pub fn by(code: Option<i32>) -> Self {
         match code {
-            // Empty, though others need its votes.
+            // Exit code 3 means that the node is drained but its votes are still needed.
             Some(0 | 3) => Self::Done,
             Some(5) => Self::Refused,
             _ => Self::Unclear,
@@ -34,13 +37,15 @@ impl Emptied {
     }
 }
 
-/// How many attempts to empty a node ended so; none where nobody tried.
+/// Counts the drain attempts whose outcome matches the predicate. Returns `None` if there were no
+/// attempts.
 pub fn emptied(course: &Course, is_so: impl Fn(Emptied) -> bool) -> Option<usize> {
     let such = course.emptied.iter().filter(|ended| is_so(**ended));
     (!course.emptied.is_empty()).then(|| such.count())
 }
 
-/// Nodes whose disk had failed a sync and that took part in the cell all the same; none where nobody looked.
+/// Counts the nodes that kept committing entries in the cell after a failed sync. Returns `None` if
+/// no sync failed or there are no samples.
 pub fn went_on(looks: &[Look], course: &Course) -> Option<usize> {
     let mut went_on = 0;
     for unsynced in &course.unsynced {
@@ -53,7 +58,8 @@ pub fn went_on(looks: &[Look], course: &Course) -> Option<usize> {
     (!course.unsynced.is_empty()).then_some(went_on)
 }
 
-/// How often each group had another leader, or the same one in another term, from the first fault to the end of the load.
+/// Counts, for each group, the new leadership terms between the first fault and the end of the
+/// load. Re-election of the same node also counts.
 pub fn leaders_changed(led: &[Leads], course: &Course, lasted_us: u64) -> BTreeMap<String, usize> {
     let began_us = course.rounds.first().map_or(0, |round| round.began_us);
     let mut changed = BTreeMap::<String, usize>::new();
@@ -64,8 +70,8 @@ pub fn leaders_changed(led: &[Leads], course: &Course, lasted_us: u64) -> BTreeM
     changed
 }
 
-/// By how many percent the time for which a place in line was kept missed that of the floor plan, the worst one; none where
-/// nobody left, or not long enough ago.
+/// Returns the worst deviation, in percent, between the observed and the configured abandon
+/// timeout. Returns `None` if no customer disconnected long enough ago to tell.
 pub fn patience_off_percent(calls: &[Call], course: &Course) -> Option<f64> {
     let ended_ns = course.rounds.last()?.ended_us * 1_000;
     let longer_percent = |call: &Call, until_ns: u64| {
@@ -74,7 +80,7 @@ pub fn patience_off_percent(calls: &[Call], course: &Course) -> Option<f64> {
     };
     let off = |call: &Call| match (call.outcome, call.return_ns) {
         (Outcome::Ok, Some(at_ns)) => Some(longer_percent(call, at_ns).abs()),
-        // It is still kept: that may be as it should be.
+        // The conversation is still queued, which is only an error once the timeout has passed.
         _ => Some(longer_percent(call, ended_ns)).filter(|off| *off > 0.0),
     };
     let gone = calls.iter().filter(|call| call.op == "gone");

@@ -1,6 +1,8 @@
-//! Agents: they take what they are offered and answer every message, one at a time in each conversation.
-//! Promise: now and then a word is said in an owner epoch that has passed, which must be refused.
-//! Not here: who writes to them (`customers`).
+//! Simulated agents: they accept every offer and reply to customer messages, with one reply in
+//! flight per conversation.
+//!
+//! Occasionally an agent also sends a reply with a stale owner epoch, which the server must refuse.
+//! The customers are in `customers`.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +18,10 @@ use super::Hall;
 use super::customers::said;
 use super::script::dialogue::Side;
 
-/// One answer in so many is followed by one in the epoch before.
+/// One in this many replies is followed by a reply with the previous owner epoch.
 const LATE_ONE_IN: u64 = 20;
 
-/// Sits down, and again when the desk has ended.
+/// Runs one agent until the load stops, signing in again whenever the session ends.
 pub async fn run(ctx: Ctx, hall: Hall) {
     while !hall.is_over() {
         let login = DeskLogin {
@@ -42,20 +44,20 @@ pub async fn run(ctx: Ctx, hall: Hall) {
     }
 }
 
-/// A conversation that an agent holds.
+/// A conversation that is assigned to the agent.
 struct Held {
     customer: String,
     epoch: u64,
-    /// Messages of the customer that nobody has answered.
+    /// Number of customer messages that have no reply yet.
     unanswered: usize,
     is_answering: bool,
 }
 
-/// An act that has ended.
+/// A completed agent action.
 enum Acted {
-    /// An offer was taken, or not.
+    /// An attempt to accept an offer finished, successfully or not.
     Took,
-    /// An answer was given, or not.
+    /// An attempt to reply in this conversation finished, successfully or not.
     Answered(String),
 }
 
@@ -88,13 +90,14 @@ impl Seat {
                 },
             }
         }
-        // What is under way stands in the history when it has ended.
+        // Wait for in-flight actions, because a call is only recorded in the history when it
+        // finishes.
         let reading = async { while desk.next().await.is_some() {} };
         let acting = async { while self.acts.next().await.is_some() {} };
         tokio::select! {
             biased;
             () = acting => {}
-            // The desk's own acts end with it.
+            // Pending actions end by themselves when the session ends.
             () = async { reading.await; std::future::pending::<()>().await } => {}
         }
     }
@@ -158,7 +161,7 @@ impl Seat {
         }
     }
 
-    /// Answers what is unanswered, unless an answer is under way.
+    /// Replies to the conversation's unanswered messages, unless a reply is already in flight.
     fn answer(&mut self, id: &str) {
         let Some(held) = self.held.get_mut(id) else {
             return;
@@ -182,7 +185,7 @@ impl Seat {
     }
 }
 
-/// Whether a message is a customer's; none when the item is no message.
+/// Returns whether a message was written by the customer, or `None` if the item is not a message.
 fn is_customers(item: &Item) -> Option<bool> {
     match &item.content {
         Some(Content::Message(message)) => {

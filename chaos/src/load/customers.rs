@@ -1,6 +1,8 @@
-//! Customers: those who talk, message by message, those who look where they stand in line, and those who leave it.
-//! Promise: nobody gives up; who is refused or hears nothing goes on with the next message.
-//! Not here: who answers (`agents`).
+//! Simulated customers: some chat with an agent, some poll their queue position, and some join the
+//! queue and disconnect.
+//!
+//! A customer never gives up. After a refusal or a timeout, they continue with the next message.
+//! The agents are in `agents`.
 
 use std::time::Duration;
 
@@ -16,16 +18,17 @@ use tokio::time::sleep;
 use super::Hall;
 use super::script::{self, dialogue::Side};
 
-/// Who passes by says so much.
+/// Number of messages that a short-lived customer sends.
 const MESSAGES_OF_A_VISIT: usize = 3;
-/// Who waits looks so much more rarely than who talks writes.
+/// A waiting customer polls their queue position once per this many message pauses.
 const LOOKS_PER_PAUSE: usize = 5;
-/// Who will leave the line stays in it for so long at least: the cell has to know that somebody was there.
+/// Minimum time that a customer stays in the queue before disconnecting, so that the cell registers
+/// their presence.
 const STAY: Duration = Duration::from_secs(1);
-/// And for up to so much longer, so that places are kept through every moment of a run.
+/// Maximum random extra time in the queue, so that abandon timers are running throughout the run.
 const STAY_MORE_MS: u64 = 10_000;
 
-/// Opens, and writes until the end.
+/// Opens a conversation and sends messages until the load stops.
 pub async fn talk(ctx: Ctx, site: String, mut hall: Hall) {
     let Some(opened) = opened(&ctx, &site, &mut hall).await else {
         return;
@@ -47,13 +50,14 @@ pub async fn talk(ctx: Ctx, site: String, mut hall: Hall) {
         let text = said(&ctx, &hall, Side::Customer, &ctx.name);
         let sent = send(&ctx, (&mut conversation, &mut at), &text).await;
         if sent == Sent::Ended {
-            // A stream that was refused ends for good: a person opens the window again.
+            // A refused stream ends permanently, so open a new one, as a person would by reopening
+            // the chat window.
             conversation = ctx.client.customer().attach(&at.id, at.cursor);
         }
     }
 }
 
-/// Opens, and looks at the own place again and again.
+/// Opens a conversation and polls its queue position until the load stops.
 pub async fn wait(ctx: Ctx, site: String, mut hall: Hall) {
     let Some(opened) = opened(&ctx, &site, &mut hall).await else {
         return;
@@ -98,7 +102,8 @@ pub async fn wait(ctx: Ctx, site: String, mut hall: Hall) {
     }
 }
 
-/// Opens, writes a little, and ends it; then somebody else comes: one customer may not begin again and again.
+/// Repeatedly opens a conversation, sends a few messages and closes it. Each visit uses a new
+/// customer ID, because one customer may only open a limited number of conversations.
 pub async fn pass(ctx: Ctx, site: String, mut hall: Hall) {
     let mut visit = 0;
     while !hall.is_over() {
@@ -116,7 +121,8 @@ pub async fn pass(ctx: Ctx, site: String, mut hall: Hall) {
     }
 }
 
-/// Takes a place in line and leaves without a word, again and again; how long the place was kept stands in the history.
+/// Repeatedly joins the queue and disconnects. The time until the conversation is abandoned is
+/// recorded in the history.
 pub async fn leave(ctx: Ctx, site: String, mut hall: Hall) {
     let mut stop = hall.stop.clone();
     let mut visit = 0;
@@ -138,7 +144,8 @@ pub async fn leave(ctx: Ctx, site: String, mut hall: Hall) {
     }
 }
 
-/// Until the place of a customer who has left is given up. Whoever looks on is not the customer.
+/// Waits until the conversation of a disconnected customer is abandoned. An observer stream does
+/// not count as customer presence.
 async fn given_up(ctx: &Ctx, id: &str) {
     loop {
         let mut watching = ctx.client.customer().observe(id, 0);
@@ -166,7 +173,7 @@ async fn opened(ctx: &Ctx, site: &str, hall: &mut Hall) -> Option<OpenResponse> 
     opened_by(ctx, (site, &ctx.name), hall).await
 }
 
-/// The next one who plays this part opens.
+/// Opens a conversation under the customer ID of this client's next visit.
 async fn visitor(
     ctx: &Ctx,
     (site, number): (&str, u32),
@@ -196,7 +203,8 @@ async fn opened_by(
     None
 }
 
-/// The next turn of a side in a customer's dialogue, with who says it and when.
+/// Returns the next line for `side` in the customer's dialogue, with the sender and a timestamp
+/// appended.
 pub fn said(ctx: &Ctx, hall: &Hall, side: Side, customer: &str) -> String {
     let text = hall.scripts.next(customer, side);
     format!("{text} ({} at {})", ctx.name, ctx.now_us())

@@ -1,7 +1,10 @@
-//! The load: customers who talk and customers who wait, and the agents, each site's on its own outlet.
-//! Promise: what is said is what real people said, each message with who and when behind it so that no two are the
-//! same; at a fault everybody calls at once instead of after a pause, so that the time without service is seen whole.
-//! Not here: a call and its record (`sim::load`), what is measured of it (`figures`).
+//! The load generator: chatting customers, waiting customers and agents, each on the client runtime
+//! of their site.
+//!
+//! Messages come from real dialogues, with the sender and a timestamp appended to make each one
+//! unique. When a fault is injected, every customer calls immediately instead of finishing their
+//! pause, so that the whole outage is observed. Calls are made and recorded by `sim::load` and
+//! measured by `metrics`.
 
 mod agents;
 mod customers;
@@ -23,26 +26,27 @@ use crate::scenario::Scenario;
 use script::Scripts;
 pub use script::{Dialogues, read};
 
-/// Hundreds of conversations are opened over slow links within this, on a busy machine.
+/// Time allowed for opening hundreds of conversations over slow links on a busy machine.
 const OPEN_PATIENCE: Duration = Duration::from_secs(120);
-/// A call ends within its budget of 15 s; what is under way at the end gets that and some more.
+/// Time allowed for in-flight calls to finish at the end: the 15 s call budget plus a margin.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(25);
-/// Between two looks at how far it is.
+/// Interval between progress checks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A first offer waits as long as any other thing here.
+/// The offer timeout in seconds. It is long, like the other timeouts here, so that first offers do
+/// not expire.
 const OFFER_S: u64 = 60;
 
-/// What all clients of a run share.
+/// The dialogue scripts and control signals that all clients of a run share.
 #[derive(Clone)]
 struct Hall {
     scripts: Arc<Scripts>,
-    /// Counts faults.
+    /// Incremented on each fault.
     pulse: watch::Receiver<u64>,
-    /// The run is over.
+    /// Set when the load stops.
     stop: watch::Receiver<bool>,
 }
 
-/// Everybody who calls.
+/// All simulated customers and agents of a run.
 pub struct Crowd {
     shared: Shared,
     hall: Hall,
@@ -52,7 +56,7 @@ pub struct Crowd {
     agents: Vec<Task<()>>,
 }
 
-/// The floor plan of a scenario.
+/// Returns the routing configuration for a scenario, as TOML.
 pub fn floor(scenario: &Scenario) -> String {
     let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
     let capacity = scenario.load.per_agent * 25;
@@ -68,7 +72,7 @@ pub fn floor(scenario: &Scenario) -> String {
 }
 
 impl Crowd {
-    /// Nobody yet.
+    /// Creates a load generator without any clients.
     pub fn new(scenario: &Scenario, judge: &Judge, dialogues: &Dialogues) -> Self {
         let (pulse, pulses) = watch::channel(0);
         let (stop, stops) = watch::channel(false);
@@ -86,16 +90,19 @@ impl Crowd {
         }
     }
 
-    /// What all clients share, for readers.
+    /// Returns the state that all clients share, for use by the final readers.
     pub fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    /// Fills the floor: agents take their seats, customers open and get an agent each, then others wait in line.
-    /// `addresses` has, for each site, the nodes from nearest to farthest; `leader` is the node that the loyal know.
+    /// Ramps up the load: agents sign in, active customers open conversations and are accepted, and
+    /// then the remaining customers queue.
+    ///
+    /// `addresses` lists the nodes for each site, nearest first. `leader` is the only address that
+    /// the `loyal` customers know.
     ///
     /// # Errors
-    /// When not everybody is there in time.
+    /// Fails if the clients are not all connected in time.
     pub async fn fill(
         &mut self,
         scenario: &Scenario,
@@ -128,13 +135,14 @@ impl Crowd {
         self.until("accept", talking).await?;
         self.add(("wait", load.waiting, Temper::Single), everywhere);
         self.until("open", talking + load.waiting).await?;
-        // Behind those who stay: nobody's place changes when they leave.
+        // These queue behind the waiting customers, so no queue position changes when they
+        // disconnect.
         self.add(("leave", load.leaving, Temper::Single), everywhere);
         self.until("open", talking + load.waiting + load.leaving)
             .await
     }
 
-    /// So many customers of a kind, by turns at each site.
+    /// Starts `count` customers of one kind, distributed round-robin over the sites.
     fn add(
         &mut self,
         (kind, count, temper): (&str, usize, Temper),
@@ -144,7 +152,8 @@ impl Crowd {
             let at = number % sites.len();
             let (site, hall) = (&sites[at], self.hall.clone());
             let name = format!("{kind}-{site}-{number}");
-            // Wherever they sit, their account is that of the site that the faults hit.
+            // Except for `pass` customers, all use the channel account of the site that the faults
+            // target, wherever they are located.
             let home = if kind == "pass" { site } else { &sites[0] };
             let site = home.clone();
             let ctx = self.ctx(&outlets[at], &addresses[at], (&name, temper));
@@ -163,7 +172,7 @@ impl Crowd {
         Ctx::new(outlet.env(), addresses, &self.shared, who)
     }
 
-    /// Waits until so many calls of a kind have been done.
+    /// Waits until `wanted` calls of the given operation have succeeded.
     async fn until(&self, op: &str, wanted: usize) -> anyhow::Result<()> {
         let deadline = Instant::now() + OPEN_PATIENCE;
         let mut look = interval(LOOK_EVERY);
@@ -178,23 +187,24 @@ impl Crowd {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                bail!("{done} of {wanted} calls `{op}` were done within {OPEN_PATIENCE:?}");
+                bail!("only {done} of {wanted} `{op}` calls succeeded within {OPEN_PATIENCE:?}");
             }
         }
     }
 
-    /// A fault has come: everybody calls now.
+    /// Signals a fault, so that every customer calls immediately.
     pub fn pulse(&self) {
         self.pulse.send_modify(|count| *count += 1);
     }
 
-    /// Ends all, each after the call that it waits for; how many did not end.
+    /// Stops all clients after their in-flight calls. Returns the number of clients that did not
+    /// stop in time.
     pub async fn end(&mut self) -> usize {
         self.shared.close();
         self.stop.send_replace(true);
         let deadline = Instant::now() + CLOSE_PATIENCE;
         let mut left = 0;
-        // Customers first: a message that an agent has not answered is none of this.
+        // Stop customers first. It does not matter if their last messages get no reply.
         for mut task in self.customers.drain(..).chain(self.agents.drain(..)) {
             if timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
@@ -210,7 +220,7 @@ impl Hall {
         *self.stop.borrow()
     }
 
-    /// Until a fault comes that was not seen, or the end.
+    /// Waits until a new fault is signaled or the load stops.
     async fn called(&mut self) {
         tokio::select! {
             biased;

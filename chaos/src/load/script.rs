@@ -1,6 +1,7 @@
-//! Scripts: what each customer says, and what the agents answer.
-//! Promise: both sides of a conversation speak the same dialogue, turn by turn, from its beginning again at its end.
-//! Not here: when they speak (`customers`, `agents`).
+//! Dialogue scripts: the text that customers send and agents reply with.
+//!
+//! Both sides of a conversation follow the same dialogue, turn by turn, and start over at its end.
+//! The `customers` and `agents` modules decide when to send.
 
 #[path = "../../../crates/cli/src/replay/dialogue.rs"]
 pub mod dialogue;
@@ -13,16 +14,16 @@ use parking_lot::Mutex;
 
 use dialogue::{Dialogue, Side};
 
-/// What stands between the name of a part and the number of who plays it at present.
+/// Separates a client's name from its visit number in a customer ID.
 pub const AFTER_NAME: char = '.';
 
-/// Dialogues to choose from.
+/// The dialogues that can be assigned to customers.
 pub type Dialogues = Vec<Arc<Dialogue>>;
 
-/// Reads dialogues; the sample of the tests without a file.
+/// Reads dialogues from `files`, or the sample in `tests/data` if `files` is empty.
 ///
 /// # Errors
-/// When a file cannot be read or has no dialogue.
+/// Fails if a file cannot be read or contains no dialogue.
 pub fn read(files: &[PathBuf]) -> anyhow::Result<Dialogues> {
     let ours = ["dialogues-en.jsonl", "dialogues-zh.jsonl"];
     let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data"));
@@ -33,20 +34,20 @@ pub fn read(files: &[PathBuf]) -> anyhow::Result<Dialogues> {
     Ok(read?)
 }
 
-/// Who speaks which dialogue.
+/// The dialogue assigned to each customer.
 pub struct Scripts {
     dialogues: Dialogues,
     parts: Mutex<BTreeMap<String, Part>>,
 }
 
-/// One dialogue, and how far both sides are.
+/// One dialogue and the number of turns that each side has sent.
 struct Part {
     dialogue: Arc<Dialogue>,
     said: [usize; 2],
 }
 
 impl Scripts {
-    /// Of these dialogues; there is at least one.
+    /// Creates scripts from a non-empty list of dialogues.
     pub fn new(dialogues: &Dialogues) -> Self {
         Self {
             dialogues: dialogues.clone(),
@@ -54,7 +55,7 @@ impl Scripts {
         }
     }
 
-    /// Gives a customer a dialogue.
+    /// Assigns a dialogue to a customer.
     pub fn give(&self, customer: &str, number: usize) {
         let dialogue = self.dialogues[number % self.dialogues.len()].clone();
         let part = Part {
@@ -64,7 +65,7 @@ impl Scripts {
         self.parts.lock().insert(customer.to_owned(), part);
     }
 
-    /// What a side says next in the conversation of a customer.
+    /// Returns the next turn for `side` in the customer's conversation.
     pub fn next(&self, customer: &str, side: Side) -> String {
         let name = customer.split(AFTER_NAME).next().unwrap_or(customer);
         let mut parts = self.parts.lock();
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn each_side_says_its_turns_in_order_and_begins_again() {
+    fn each_side_sends_its_turns_in_order_and_wraps_around() {
         let dialogue = Dialogue {
             id: "a".to_owned(),
             language: "en".to_owned(),
@@ -109,11 +110,11 @@ mod tests {
         let said = || scripts.next("ann", Side::Customer);
         assert_eq!([said(), said(), said()], ["one", "two", "one"]);
         assert_eq!(scripts.next("ann.7", Side::Agent), "yes?");
-        assert_eq!(scripts.next("bob", Side::Agent), "", "nobody we know");
+        assert_eq!(scripts.next("bob", Side::Agent), "", "unknown customer");
     }
 
     #[test]
-    fn the_sample_is_read() {
+    fn reads_sample_dialogues_by_default() {
         assert_eq!(read(&[]).unwrap().len(), 20);
     }
 }

@@ -1,7 +1,8 @@
-//! Operators in a run: they have nodes emptied and serving again, and dead sites replaced, by the commands of the program under
-//! test.
-//! Promise: what was to be empty serves again before the run is judged.
-//! Not here: when (`scenario`), what it takes to be empty (the cluster).
+//! Operator actions during a run: draining and resuming nodes and replacing dead sites, using the
+//! CLI under test.
+//!
+//! Every drained node is resumed before the results are checked. The scenario schedules these
+//! actions.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,17 +14,18 @@ use crate::faults::Cast;
 use crate::figures::Emptied;
 use crate::scenario::What;
 
-/// The clients of a node go elsewhere one after the other within this.
+/// The period over which a draining node's clients are moved to other nodes.
 const SPREAD: &str = "2s";
-/// A node is empty after this, or the command ends without it.
+/// How long the drain command waits for the node to be drained.
 const WAIT: &str = "10s";
-/// A dead site is replaced after this, or the command ends without it.
+/// How long the replace command waits for a dead site to be replaced.
 const REPLACE_WAIT: &str = "40s";
-/// No command takes longer: what it waits for, and as long again for an answer at first.
+/// Timeout for any command. It covers the command's own wait plus the wait for its first response.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(60);
 
 impl Play<'_> {
-    /// Has nodes emptied, or serving again, where that is what a scenario wants.
+    /// Runs the operator command for a drain, resume or site replacement step. Other steps are
+    /// ignored.
     pub(super) async fn operate(&mut self, what: &What, cast: Cast) {
         match what {
             What::Drain { node } => {
@@ -46,22 +48,22 @@ impl Play<'_> {
         }
     }
 
-    /// One command is to do it all.
+    /// Replaces a site. It is a violation if a single command is not enough.
     async fn replace_site(&mut self, site: &str) {
         let words = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
         let ended = self.command(&words).await;
-        self.mark(format!("`antiphon site replace {site}`: {ended:?}"));
+        self.mark(format!("`antiphon site replace {site}` exit code: {ended:?}"));
         if ended != Some(0) {
-            let seen = format!("{site} was not replaced with one command: {ended:?}");
+            let seen = format!("a single command did not replace {site}, exit code: {ended:?}");
             self.row.violations_seen.push(seen);
         }
     }
 
-    /// Everybody who may still be empty serves again.
+    /// Resumes every node that may still be drained.
     pub(super) async fn resume_all(&mut self) {
         for name in self.drained.clone() {
             if !self.resume(&name).await {
-                let seen = format!("{name} was emptied and does not serve again");
+                let seen = format!("{name} was drained and could not be resumed");
                 self.row.violations_seen.push(seen);
             }
         }
@@ -77,14 +79,14 @@ impl Play<'_> {
             "node", "drain", &name, "--yes", "--spread", SPREAD, "--wait", WAIT,
         ];
         let emptied = Emptied::by(self.command(&words).await);
-        self.mark(format!("emptying {name}: {emptied:?}"));
+        self.mark(format!("drain of {name}: {emptied:?}"));
         self.course.emptied.push(emptied);
         if emptied != Emptied::Refused {
             self.drained.insert(name);
         }
     }
 
-    /// Whether the cluster has taken that in.
+    /// Resumes a node. Returns true if the cluster accepted the request.
     async fn resume(&mut self, name: &str) -> bool {
         let is_done = self.command(&["node", "resume", name]).await == Some(0);
         if is_done {
@@ -93,7 +95,8 @@ impl Play<'_> {
         is_done
     }
 
-    /// The exit code of a command of `antiphon`, asked of all nodes; none of one that did not end.
+    /// Runs an `antiphon` command against all nodes and returns its exit code, or `None` if it did
+    /// not finish.
     async fn command(&self, words: &[&str]) -> Option<i32> {
         let addresses = self.stage.cluster.addresses().join(",");
         let mut command = self.ground.watch_place().run(&self.options.antiphon);

@@ -1,41 +1,41 @@
-//! Faults: what can be done to whom, as a scenario names it.
-//! Not here: doing it (`faults`).
+//! The faults and node selectors that a scenario file can name. They are applied by the `faults`
+//! module.
 
 use serde::Deserialize;
 
-/// One fault.
+/// One entry of a fault schedule.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Fault {
-    /// When, seconds after the first one may come.
+    /// When to apply the fault, in seconds from the start of the round.
     pub at_s: f64,
-    /// It is done so many times more.
+    /// Number of additional repetitions.
     #[serde(default)]
     pub again: u32,
-    /// Each so many seconds after the one before.
+    /// Interval between repetitions, in seconds.
     #[serde(default)]
     pub every_s: f64,
-    /// What.
+    /// The action to apply.
     #[serde(flatten)]
     pub what: What,
 }
 
-/// A node, by its part at the moment of the first fault, or by its site.
+/// Selects nodes by their role at the start of the round, or by site.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "String")]
 pub enum Who {
     /// The leader of the cell.
     Leader,
-    /// The next node after it.
+    /// The node after the leader, in index order.
     Follower,
-    /// The one after that.
+    /// The node after `Follower`, in index order.
     Other,
-    /// Whoever leads the cell when it is done.
+    /// The leader of the cell at the time that the fault is applied.
     Present,
-    /// All nodes of the site at which the leader of the cell is.
+    /// All nodes at the site of the cell's leader.
     LeaderSite,
     /// All nodes.
     All,
-    /// Those of a site.
+    /// All nodes at the named site.
     Site(String),
 }
 
@@ -53,156 +53,158 @@ impl From<String> for Who {
     }
 }
 
-/// What is done.
+/// A fault, a recovery action or an operator command.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 pub enum What {
-    /// The process is killed.
+    /// Kills the process.
     Kill {
-        /// Whose.
+        /// The nodes to kill.
         node: Who,
     },
-    /// The machine has no power: from this moment it answers nobody, not even with an end of its connections, and its process
-    /// is killed; a disk of its own loses what was not synced. Without networks of their own its connections are reset, as when
-    /// it is killed.
+    /// Simulates a power loss: disconnects the node without resetting its connections, then kills
+    /// its process. A dedicated disk loses its unsynced data. Without network namespaces,
+    /// connections are reset as with `Kill`.
     PowerOff {
-        /// Whose.
+        /// The nodes to power off.
         node: Who,
     },
-    /// The process is started again.
+    /// Restarts the process.
     Start {
-        /// Whose.
+        /// The nodes to restart.
         node: Who,
     },
-    /// The node is given up with all that it had: a new one of its site joins and has its votes.
+    /// Discards the node and its data. A new node joins at the same site and takes over its votes.
     Replace {
-        /// Which.
+        /// The nodes to replace.
         node: Who,
     },
-    /// The same, and `antiphon site replace` gives the new one everything that its site had.
+    /// Discards the node and starts a new one, then runs `antiphon site replace` to give it all of
+    /// the site's responsibilities.
     ReplaceSite {
-        /// A node of that site, its only one.
+        /// The only node of the site.
         node: Who,
     },
-    /// A new node joins beside one, at its site and on its machine.
+    /// Adds a new node at the same site and on the same machine as an existing one.
     Add {
-        /// Which one.
+        /// The existing node.
         node: Who,
     },
-    /// A node is taken out of the cluster for good while it runs; the one that was added there has its part from then on.
+    /// Permanently removes a running node from the cluster. The node that was added alongside it
+    /// takes over its role in the scenario.
     Remove {
-        /// Which.
+        /// The nodes to remove.
         node: Who,
     },
-    /// An operator empties a node: others lead what it leads, and its clients go elsewhere.
+    /// Drains a node: its leaderships and clients move to other nodes.
     Drain {
-        /// Which.
+        /// The nodes to drain.
         node: Who,
     },
-    /// It serves again.
+    /// Returns a drained node to service.
     Resume {
-        /// Which.
+        /// The nodes to resume.
         node: Who,
     },
-    /// The process hangs.
+    /// Suspends the process with `SIGSTOP`.
     Freeze {
-        /// Whose.
+        /// The nodes to suspend.
         node: Who,
     },
-    /// It goes on.
+    /// Resumes a frozen process with `SIGCONT`.
     Wake {
-        /// Whose.
+        /// The nodes to unfreeze.
         node: Who,
     },
-    /// A site with its clients reaches no other site.
+    /// Partitions a site and its clients from all other sites.
     Isolate {
-        /// Whose site.
+        /// A node at the site to isolate.
         node: Who,
     },
-    /// What one node sends to another one is lost; not what comes back.
+    /// Drops all packets from one node to another. The reverse direction is not affected.
     Cut {
-        /// The one.
+        /// The sending nodes.
         from: Who,
-        /// The other.
+        /// The receiving nodes.
         to: Who,
     },
-    /// The links between two nodes are bad, in both directions.
+    /// Degrades the link between two nodes in both directions.
     Spoil {
-        /// The one.
+        /// One end of the link.
         from: Who,
-        /// The other.
+        /// The other end of the link.
         to: Who,
-        /// Of a hundred packets, so many are lost.
+        /// Percentage of packets to drop.
         loss_percent: f64,
-        /// A packet takes up to so much longer.
+        /// Maximum random extra delay per packet, in milliseconds.
         jitter_ms: f64,
-        /// The line carries no more than so many kilobits a second; 0 leaves that as it is.
+        /// Bandwidth limit in kbit/s. 0 leaves the current limit unchanged.
         #[serde(default)]
         rate_kbit: u64,
     },
-    /// All links are as they were.
+    /// Restores all links.
     Mend,
-    /// The wall clock is ahead, or behind.
+    /// Shifts the wall clock forward or backward.
     Clock {
-        /// Whose.
+        /// The nodes whose clock is shifted.
         node: Who,
-        /// By so many seconds.
+        /// The offset from the real time, in seconds.
         shift_s: f64,
     },
-    /// Every sync of a file takes longer.
+    /// Delays every file sync.
     SlowSync {
-        /// Whose.
+        /// The nodes whose syncs are delayed.
         node: Who,
-        /// By so many milliseconds.
+        /// The added delay in milliseconds.
         by_ms: f64,
     },
-    /// Syncs of files fail.
+    /// Makes file syncs fail.
     FailSync {
-        /// Whose.
+        /// The nodes whose syncs fail.
         node: Who,
-        /// How many.
+        /// Number of syncs that fail.
         times: u32,
     },
-    /// The disk is full.
+    /// Fills the disk.
     Fill {
-        /// Whose.
+        /// The nodes whose disk is filled.
         node: Who,
     },
-    /// It has room again.
+    /// Frees the space that `Fill` used.
     Free {
-        /// Whose.
+        /// The nodes whose disk space is freed.
         node: Who,
     },
-    /// A bit of the newest file of a kind is turned over, in its middle; the node should be down.
+    /// Flips a bit in the middle of the newest file of a kind. The node should be stopped.
     Flip {
-        /// Whose.
+        /// The nodes whose file is corrupted.
         node: Who,
-        /// What.
+        /// The kind of file to corrupt.
         file: Kept,
     },
-    /// The newest file of a kind loses its second half; the node should be down.
+    /// Truncates the newest file of a kind to half its length. The node should be stopped.
     Shorten {
-        /// Whose.
+        /// The nodes whose file is truncated.
         node: Who,
-        /// What.
+        /// The kind of file to truncate.
         file: Kept,
     },
 }
 
-/// What a node keeps.
+/// A kind of file in a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kept {
-    /// Segments of the log.
+    /// Log segments.
     Log,
-    /// Snapshots of the groups.
+    /// Snapshots of Raft groups.
     Snapshot,
-    /// Ended conversations.
+    /// Archive segments, which store closed conversations.
     Archive,
 }
 
 impl What {
-    /// Whether it mends something.
+    /// Returns true if this is a recovery action.
     pub fn heals(&self) -> bool {
         matches!(
             self,
@@ -216,7 +218,7 @@ impl What {
         )
     }
 
-    /// Whether a disk does wrong by it, so that its node may end.
+    /// Returns true if this simulates a disk failure, after which the node is allowed to exit.
     pub fn harms_disk(&self) -> bool {
         matches!(
             self,
@@ -224,7 +226,7 @@ impl What {
         )
     }
 
-    /// Whom it is done to.
+    /// Returns the selectors of the nodes that the action applies to.
     pub fn whom(&self) -> Vec<&Who> {
         match self {
             Self::Kill { node }
@@ -252,7 +254,7 @@ impl What {
     }
 }
 
-/// Each fault as often as it is to be done, in order of time.
+/// Expands repeated faults into individual entries, sorted by time.
 pub(super) fn unrolled(faults: &[Fault]) -> Vec<Fault> {
     let each = faults.iter().flat_map(|fault| {
         let times = 0..=fault.again;
@@ -268,7 +270,7 @@ pub(super) fn unrolled(faults: &[Fault]) -> Vec<Fault> {
     all
 }
 
-/// Whether somebody has the part of every node that is removed.
+/// Returns true if every `Remove` follows an `Add` for the same node.
 pub(super) fn has_another(faults: &[Fault]) -> bool {
     let mut added = Vec::new();
     faults.iter().all(|fault| match &fault.what {

@@ -1,69 +1,71 @@
-//! Links: what becomes of a packet between two ends, and when it arrives.
-//! Promise: the same seed and the same packets at the same moments have the same fate; packets of one link keep their
-//! order, whatever the jitter; what waits on a link is bounded, and what does not fit is lost, as in a router.
-//! Not here: where packets come from and go to (`switch`, `tun`).
+//! The link model: decides whether a packet between two endpoints is delivered, and when.
+//!
+//! The model is deterministic for a given seed and packet sequence. Packets on one link are never
+//! reordered, even with jitter. Each link has a bounded buffer and drops packets when it is full,
+//! like a router. Packet I/O is in `switch` and `tun`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use runtime::Random;
 
-/// What may wait on one link: 110 ms at 1.2 Gbit/s.
+/// Buffer size of one link: 110 ms of traffic at 1.2 Gbit/s.
 const LINK_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Loss is drawn in millionths.
+/// Packet loss is expressed in parts per million.
 const MILLION: u64 = 1_000_000;
 
-/// One end: a machine of the network, by its number.
+/// An endpoint of the network, identified by its machine index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct End(pub usize);
 
-/// One direction between two ends.
+/// The settings for one direction between two endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Link {
-    /// The time that every packet takes, microseconds.
+    /// The base delay of every packet, in microseconds.
     pub delay_us: u64,
-    /// What a packet may take longer, drawn evenly from zero to this, microseconds.
+    /// Maximum extra delay in microseconds. Each packet's jitter is uniformly distributed from zero
+    /// to this value.
     pub jitter_us: u64,
-    /// Packets that are lost, of a million.
+    /// Packet loss in parts per million.
     pub loss_ppm: u32,
-    /// Kilobits a second; 0 for no bound.
+    /// Bandwidth in kbit/s, or 0 for unlimited.
     pub rate_kbit: u64,
-    /// Nothing passes.
+    /// Whether the link drops all packets.
     pub is_cut: bool,
 }
 
-/// What became of a packet.
+/// The outcome of sending a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It arrives at this moment, nanoseconds.
+    /// The packet arrives at this time, in nanoseconds.
     Arrives(u64),
-    /// The link lost it.
+    /// The packet was dropped by random loss.
     Lost,
-    /// The link is cut.
+    /// The packet was dropped because the link is cut.
     Cut,
-    /// The link had no room for it.
+    /// The packet was dropped because the link's buffer is full.
     NoRoom,
 }
 
-/// Packets by their fate.
+/// Packet counts by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Those that arrived or will.
+    /// Packets that were or will be delivered.
     pub passed: u64,
-    /// Those that a link lost.
+    /// Packets dropped by random loss.
     pub lost: u64,
-    /// Those that met a cut.
+    /// Packets dropped by a cut link.
     pub cut: u64,
-    /// Those that met a full link.
+    /// Packets dropped by a full buffer.
     pub no_room: u64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     link: Link,
-    /// Until then the link is busy with putting earlier packets on the wire.
+    /// The time until which the link is busy transmitting earlier packets.
     busy_until_ns: u64,
-    /// The last packet arrives then; none arrives before it.
+    /// Arrival time of the last packet. Later packets never arrive before it.
     last_due_ns: u64,
     waiting_bytes: usize,
     counts: Counts,
@@ -72,14 +74,14 @@ struct State {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Due {
     at_ns: u64,
-    /// The order in which packets came, among those of one moment.
+    /// A sequence number that orders packets with the same arrival time.
     number: u64,
     from: End,
     to: End,
     packet: Vec<u8>,
 }
 
-/// All links of a network.
+/// All links of a network and the packets in flight on them.
 pub struct Links {
     random: Random,
     states: BTreeMap<(End, End), State>,
@@ -88,7 +90,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// No link yet: what is not set passes at once.
+    /// Creates a network in which every link delivers immediately until it is configured.
     pub fn new(seed: u64) -> Self {
         Self {
             random: Random::from_seed(seed),
@@ -98,19 +100,19 @@ impl Links {
         }
     }
 
-    /// Changes one direction. What is under way on it arrives as it would have.
+    /// Configures one direction of a link. Packets already in flight are not affected.
     pub fn set(&mut self, from: End, to: End, link: Link) {
         self.states.entry((from, to)).or_default().link = link;
     }
 
-    /// One direction as it is now.
+    /// Returns the current settings for one direction of a link.
     pub fn get(&self, from: End, to: End) -> Link {
         self.states
             .get(&(from, to))
             .map_or_else(Link::default, |state| state.link)
     }
 
-    /// What became of the packets of all links.
+    /// Returns the packet counts summed over all links.
     pub fn counts(&self) -> Counts {
         let add = |sum: Counts, state: &State| Counts {
             passed: sum.passed + state.counts.passed,
@@ -121,7 +123,7 @@ impl Links {
         self.states.values().fold(Counts::default(), add)
     }
 
-    /// Takes a packet.
+    /// Sends a packet over a link and returns its outcome.
     pub fn offer(&mut self, now_ns: u64, (from, to): (End, End), packet: Vec<u8>) -> Fate {
         let state = self.states.entry((from, to)).or_default();
         let fate = state.fate(now_ns, packet.len(), &self.random);
@@ -138,7 +140,7 @@ impl Links {
         fate
     }
 
-    /// A packet that has arrived by now, with the end that it is for; the earliest first.
+    /// Removes and returns the earliest packet that is due by `now_ns`, with its destination.
     pub fn arrived(&mut self, now_ns: u64) -> Option<(End, Vec<u8>)> {
         if self.next_ns()? > now_ns {
             return None;
@@ -150,7 +152,7 @@ impl Links {
         Some((due.to, due.packet))
     }
 
-    /// When the next packet arrives.
+    /// Returns the arrival time of the next packet.
     pub fn next_ns(&self) -> Option<u64> {
         self.due.peek().map(|Reverse(due)| due.at_ns)
     }
@@ -163,7 +165,8 @@ impl State {
             self.counts.cut += 1;
             return Fate::Cut;
         }
-        // Drawn whatever comes of it, so that one full link does not change what others draw.
+        // Always draw both random numbers, so that one full link does not change the random
+        // sequence of the others.
         let is_lost = random.below(MILLION) < u64::from(link.loss_ppm);
         let jitter_us = random.below(link.jitter_us + 1);
         if is_lost {
@@ -185,7 +188,8 @@ impl State {
 }
 
 impl Link {
-    /// How long the link is busy with so many bytes: 8 bits each, a kilobit a second is a bit in a million nanoseconds.
+    /// Returns the transmission time for `bytes` in nanoseconds. At 1 kbit/s, one bit takes a
+    /// million nanoseconds.
     fn wire_ns(&self, bytes: usize) -> u64 {
         let bits = bytes as u64 * 8;
         match self.rate_kbit {

@@ -1,4 +1,4 @@
-//! Links: delay, jitter, loss, rate, cuts, bounds, and that a seed repeats them.
+//! Tests of the link model: delay, jitter, loss, bandwidth, cuts, buffer limits and determinism.
 
 use super::links::{Counts, End, Fate, Link, Links};
 
@@ -19,7 +19,7 @@ fn with(link: Link) -> Links {
     links
 }
 
-/// When each of so many packets, one a millisecond, arrives.
+/// Sends one packet per millisecond and returns the outcome of each.
 fn arrivals(links: &mut Links, packets: u64) -> Vec<Fate> {
     (0..packets)
         .map(|at| links.offer(at * MS_NS, (A, B), vec![0; 100]))
@@ -27,7 +27,7 @@ fn arrivals(links: &mut Links, packets: u64) -> Vec<Fate> {
 }
 
 #[test]
-fn a_packet_arrives_after_the_delay_and_not_before() {
+fn packet_arrives_exactly_after_delay() {
     let mut links = with(delayed(80));
     assert_eq!(
         links.offer(5 * MS_NS, (A, B), b"x".to_vec()),
@@ -40,7 +40,7 @@ fn a_packet_arrives_after_the_delay_and_not_before() {
 }
 
 #[test]
-fn the_other_direction_is_another_link() {
+fn directions_are_independent() {
     let mut links = with(Link {
         is_cut: true,
         ..delayed(80)
@@ -50,7 +50,7 @@ fn the_other_direction_is_another_link() {
 }
 
 #[test]
-fn a_cut_lets_arrive_what_was_under_way_and_nothing_else() {
+fn cut_delivers_only_packets_already_in_flight() {
     let mut links = with(delayed(80));
     links.offer(0, (A, B), vec![1]);
     links.set(
@@ -67,7 +67,7 @@ fn a_cut_lets_arrive_what_was_under_way_and_nothing_else() {
 }
 
 #[test]
-fn jitter_stays_within_its_bound_and_keeps_the_order() {
+fn jitter_is_bounded_and_preserves_order() {
     let mut links = with(Link {
         jitter_us: 300_000,
         ..delayed(10)
@@ -80,15 +80,15 @@ fn jitter_stays_within_its_bound_and_keeps_the_order() {
         };
         let (from, to) = ((at + 10) * MS_NS, (at + 310) * MS_NS);
         assert!((from..=to).contains(&due), "packet {at} at {due}");
-        assert!(due >= last, "packet {at} overtakes");
+        assert!(due >= last, "packet {at} was reordered");
         spread |= due > from + 100 * MS_NS;
         last = due;
     }
-    assert!(spread, "no packet took much longer than another");
+    assert!(spread, "no packet had significant jitter");
 }
 
 #[test]
-fn one_in_twenty_is_lost_where_five_in_a_hundred_are() {
+fn loss_rate_matches_setting() {
     let mut links = with(Link {
         loss_ppm: 50_000,
         ..delayed(1)
@@ -107,7 +107,7 @@ fn one_in_twenty_is_lost_where_five_in_a_hundred_are() {
 }
 
 #[test]
-fn a_rate_makes_packets_wait_for_each_other() {
+fn bandwidth_limit_queues_packets() {
     // 100 bytes are 800 bits: 8 ms at 100 kbit/s.
     let mut links = with(Link {
         rate_kbit: 100,
@@ -120,7 +120,7 @@ fn a_rate_makes_packets_wait_for_each_other() {
 }
 
 #[test]
-fn what_waits_on_a_link_is_bounded_and_room_comes_back() {
+fn full_buffer_drops_packets_until_drained() {
     let mut links = with(delayed(1));
     let mebibyte = || vec![0; 1024 * 1024];
     for _ in 0..16 {
@@ -132,7 +132,7 @@ fn what_waits_on_a_link_is_bounded_and_room_comes_back() {
 }
 
 #[test]
-fn a_seed_repeats_every_fate_and_another_one_does_not() {
+fn outcomes_are_determined_by_seed() {
     let link = Link {
         jitter_us: 20_000,
         loss_ppm: 100_000,

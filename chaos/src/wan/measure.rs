@@ -1,6 +1,8 @@
-//! Measuring the WAN itself: round trips over one link, so that what is ours is told from what is the product's.
-//! Promise: a packet of UDP there and back each twenty milliseconds; what did not come back is counted.
-//! Not here: the link (`links`).
+//! Measures round-trip times over one simulated link, to separate the harness's overhead from the
+//! server's latency.
+//!
+//! One UDP packet is echoed every 20 ms, and packets that do not return count as lost. The link
+//! model is in `links`.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -13,19 +15,20 @@ use tokio::time::Instant;
 
 use super::{Link, Namespace, Switch, enter};
 
-/// The port of whoever answers.
+/// The UDP port of the echo server.
 const PORT: u16 = 7_777;
-/// Between two packets.
+/// Interval between packets.
 const EVERY: Duration = Duration::from_millis(20);
-/// What has not come back by then is lost.
+/// A packet that has not returned after this time counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
-/// Network and hosts of the two machines.
+/// The addresses of the two machines.
 const MACHINES: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 77, 251, 1), Ipv4Addr::new(10, 77, 251, 2)];
 
-/// The time of each round trip that came back, milliseconds, of so many over a link that is the same both ways.
+/// Sends `packets` packets over a symmetric link and returns the round-trip time in milliseconds of
+/// each one that came back.
 ///
 /// # Errors
-/// Without root or namespaces.
+/// Fails without root or network namespaces.
 pub fn round_trips(link: Link, packets: usize, seed: u64) -> anyhow::Result<Vec<f64>> {
     let (one, here) = Namespace::make("measure-1", MACHINES[0])?;
     let (other, there) = Namespace::make("measure-2", MACHINES[1])?;
@@ -35,14 +38,14 @@ pub fn round_trips(link: Link, packets: usize, seed: u64) -> anyhow::Result<Vec<
     switch.set(to, from, link);
     let answers = spawn(other.path(), move || answer(packets))?;
     let asks = spawn(one.path(), move || ask(packets))?;
-    let asked = asks.join().ok().context("who asks panicked")?;
+    let asked = asks.join().ok().context("the sender thread panicked")?;
     let _answered = answers.join();
     Ok(asked?)
 }
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "a thread in a namespace; it is no part of a node"
+    reason = "the thread needs its own network namespace and is not part of a node"
 )]
 fn spawn<T: Send + 'static>(
     namespace: PathBuf,
@@ -56,7 +59,7 @@ fn spawn<T: Send + 'static>(
 
 fn answer(packets: usize) -> io::Result<()> {
     let socket = UdpSocket::bind((MACHINES[1], PORT))?;
-    // Ends when nobody asks any more.
+    // Stop when no more packets arrive.
     socket.set_read_timeout(Some(LOST_AFTER * 2))?;
     let mut packet = [0; 8];
     for _ in 0..packets {
@@ -66,7 +69,7 @@ fn answer(packets: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks on one thread: what comes back is read between two questions.
+/// Sends the probes and reads the replies between sends, on a single thread.
 fn ask(packets: usize) -> io::Result<Vec<f64>> {
     let socket = UdpSocket::bind((MACHINES[0], 0))?;
     let began = Instant::now();
@@ -82,7 +85,7 @@ fn ask(packets: usize) -> io::Result<Vec<f64>> {
     Ok(took)
 }
 
-/// Reads what comes back until a moment, or until nothing is missing.
+/// Reads replies and records their round-trip times until the deadline.
 fn hear(
     socket: &UdpSocket,
     until: Instant,

@@ -1,7 +1,10 @@
-//! The WAN: a switch between TUN devices, each in the network namespace of one machine.
-//! Promise: it works below TCP, so that lost SYNs and black holes are seen as they are; every packet between two
-//! machines passes it; nothing outside its own namespaces is touched.
-//! Not here: which machine stands where (`ground`), what is done to the links and when (`faults`).
+//! The simulated WAN: a userspace switch between TUN devices, one in each machine's network
+//! namespace.
+//!
+//! The switch works below TCP, so lost SYNs and black holes behave as they do in a real network.
+//! Every packet between two machines passes through it, and nothing outside the harness's
+//! namespaces is modified. The `network` module defines the topology, and `faults` changes the
+//! links.
 
 pub mod links;
 #[cfg(test)]

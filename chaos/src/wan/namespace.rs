@@ -1,7 +1,8 @@
-//! Namespaces: a machine's own network, with one device towards the switch.
-//! Promise: a namespace is removed, and what still runs in it is killed, when its guard is dropped; what a killed run
-//! left behind is removed by the next one; the namespace in which the program was started is never changed.
-//! Not here: packets (`switch`).
+//! Network namespaces, each with one TUN device that connects it to the switch.
+//!
+//! Dropping a `Namespace` kills the processes in it and removes it. Namespaces left behind by a
+//! killed run are removed by the next run. The namespace that the harness started in is never
+//! modified. Packets are forwarded by `switch`.
 
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
@@ -12,12 +13,13 @@ use anyhow::{Context as _, bail, ensure};
 
 use super::tun;
 
-/// All namespaces of this program begin so; then comes the process that made them.
+/// Name prefix of every namespace that the harness creates. It is followed by the ID of the
+/// creating process.
 const PREFIX: &str = "antiphon-chaos-";
-/// The device of every namespace.
+/// The name of the TUN device in every namespace.
 const DEVICE: &str = "wan0";
 
-/// A network of its own, and the device in it.
+/// A network namespace that is removed on drop.
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
@@ -25,10 +27,11 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Makes one whose machine has this address, in a network of 16 bits; the file of its device.
+    /// Creates a namespace with the given address in a /16 network. Also returns the file
+    /// descriptor of its TUN device.
     ///
     /// # Errors
-    /// Without root, or where the kernel has no namespaces or no TUN.
+    /// Fails without root, or if the kernel lacks namespace or TUN support.
     pub fn make(label: &str, address: Ipv4Addr) -> anyhow::Result<(Self, OwnedFd)> {
         let name = format!("{PREFIX}{}-{label}", std::process::id());
         ip(&["netns", "add", &name])?;
@@ -42,25 +45,26 @@ impl Namespace {
         Ok((made, device))
     }
 
-    /// The address of its machine.
+    /// Returns the IP address of the namespace's device.
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
 
-    /// What stands before a command that runs in it. The process is the command's own: nothing stays between.
+    /// Returns the command prefix that runs a program in this namespace. The prefix execs the
+    /// program, so no wrapper process remains.
     pub fn command(&self) -> Vec<String> {
         let words = ["ip", "netns", "exec", &self.name];
         words.map(str::to_owned).to_vec()
     }
 
-    /// Where threads enter it.
+    /// Returns the path that threads use to enter the namespace.
     pub fn path(&self) -> PathBuf {
         PathBuf::from("/run/netns").join(&self.name)
     }
 
     #[allow(
         clippy::disallowed_methods,
-        reason = "a thread that enters a namespace is lost for everything else"
+        reason = "a thread that enters a namespace cannot be reused for other work"
     )]
     fn device(&self) -> anyhow::Result<OwnedFd> {
         let path = self.path();
@@ -68,8 +72,8 @@ impl Namespace {
             tun::enter(&path)?;
             tun::open(DEVICE)
         });
-        let opened = opened.join().ok().context("opening a device panicked")?;
-        opened.with_context(|| format!("cannot make a TUN device in {}", self.name))
+        let opened = opened.join().ok().context("the thread that opens the TUN device panicked")?;
+        opened.with_context(|| format!("cannot create a TUN device in {}", self.name))
     }
 }
 
@@ -79,28 +83,28 @@ impl Drop for Namespace {
     }
 }
 
-/// Lets a thread enter the namespace at a path, for good.
+/// Permanently moves the calling thread into the namespace at `path`.
 ///
 /// # Errors
-/// Without the right to do so.
+/// Fails without the required privileges.
 pub fn enter(path: &std::path::Path) -> std::io::Result<()> {
     tun::enter(path)
 }
 
-/// Whether this machine and this user can have namespaces with a TUN device; why not.
+/// Checks that this machine and user can create namespaces with a TUN device.
 ///
 /// # Errors
-/// What is missing, in a sentence.
+/// Returns an error that describes the missing prerequisite.
 pub fn is_possible() -> anyhow::Result<()> {
     ensure!(
         rustix::process::geteuid().is_root(),
-        "network namespaces need root, and this is not root"
+        "network namespaces require root"
     );
     let tried = Namespace::make("trial", Ipv4Addr::new(10, 77, 255, 1));
-    tried.map(drop).context("network namespaces do not work")
+    tried.map(drop).context("cannot create a network namespace")
 }
 
-/// Removes what earlier runs left behind whose process is gone.
+/// Removes the namespaces of earlier runs whose process no longer exists.
 pub fn sweep() {
     for name in names() {
         let owner = name[PREFIX.len()..].split('-').next().unwrap_or_default();
@@ -127,14 +131,15 @@ fn remove(name: &str) {
     let inside = inside.map(|out| String::from_utf8_lossy(&out.stdout).into_owned());
     for pid in inside.unwrap_or_default().lines() {
         let pid = pid.trim().parse().ok();
-        // A thread of this process is in it as long as its clients live: this is not one to kill.
+        // Do not kill the harness itself, which is listed while one of its client threads is in the
+        // namespace.
         let pid = pid.filter(|pid| u32::try_from(*pid) != Ok(std::process::id()));
         if let Some(pid) = pid.and_then(rustix::process::Pid::from_raw) {
             let _gone = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
     }
     if let Err(error) = ip(&["netns", "del", name]) {
-        eprintln!("{name} was not removed: {error:#}");
+        eprintln!("failed to remove namespace {name}: {error:#}");
     }
 }
 
@@ -143,10 +148,10 @@ fn ip(words: &[&str]) -> anyhow::Result<()> {
         .args(words)
         .stdin(Stdio::null())
         .output()
-        .context("there is no `ip` to run: install iproute2")?;
+        .context("cannot run `ip`; install iproute2")?;
     if !said.status.success() {
         let why = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-        bail!("`ip {}` ended with {}: {why}", words.join(" "), said.status);
+        bail!("`ip {}` failed with {}: {why}", words.join(" "), said.status);
     }
     Ok(())
 }

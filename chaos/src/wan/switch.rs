@@ -1,7 +1,8 @@
-//! The switch: a thread that reads the devices of all machines and writes each packet where it goes, when it is due.
-//! Promise: a packet leaves within a fraction of a millisecond after its time on a machine that is not overloaded; a
-//! change of a link holds from the next packet on.
-//! Not here: what becomes of a packet (`links`).
+//! The switch: a thread that reads packets from every machine's TUN device and writes each to its
+//! destination when it is due.
+//!
+//! Unless the host is overloaded, a packet is delivered within a fraction of a millisecond of its
+//! due time. A link change applies from the next packet on. Delay and loss are computed by `links`.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,18 +17,19 @@ use tokio::time::Instant;
 
 use super::links::{Counts, End, Link, Links};
 
-/// The largest packet of IP.
+/// The maximum size of an IP packet.
 const PACKET_BYTES_MAX: usize = 65_535;
-/// Packets that are read from one device before the next one has its turn: a full flow of 1,500 bytes each.
+/// Maximum number of packets read from one device before moving to the next: one burst of
+/// 1,500-byte packets.
 const READ_AT_ONCE: usize = 64;
-/// The longest sleep: then the thread looks whether it shall end.
+/// Maximum time to sleep before checking for shutdown.
 const SLEEP_NS_MAX: u64 = 50_000_000;
-/// The highest there is: what the switch does is short, and everybody waits for it.
+/// The highest scheduling priority. The switch does little work, and every process waits for it.
 const PRIORITY: i32 = -20;
-/// Where an IPv4 header has the destination.
+/// Byte range of the destination address in an IPv4 header.
 const DESTINATION: std::ops::Range<usize> = 16..20;
 
-/// A switch that runs until it is dropped.
+/// A handle to the switch thread, which runs until the handle is dropped.
 pub struct Switch {
     links: Arc<Mutex<Links>>,
     ends: Vec<End>,
@@ -44,13 +46,14 @@ struct Shell {
 }
 
 impl Switch {
-    /// Between the devices of these machines, in the order of their ends; every link is open and takes no time.
+    /// Starts a switch between the given devices. Endpoints are numbered in the same order, and all
+    /// links start without delay or loss.
     ///
     /// # Errors
-    /// When no thread can be started.
+    /// Fails if the thread cannot be started.
     #[allow(
         clippy::disallowed_methods,
-        reason = "a lane would be late by its other tasks; this thread is no part of a node"
+        reason = "other tasks on a shared executor would delay packets; this thread is not part of a node"
     )]
     pub fn start(seed: u64, machines: Vec<(Ipv4Addr, OwnedFd)>) -> std::io::Result<Self> {
         let links = Arc::new(Mutex::new(Links::new(seed)));
@@ -74,22 +77,22 @@ impl Switch {
         })
     }
 
-    /// The ends, in the order in which the machines were given.
+    /// Returns the endpoints, in the order of the machines passed to `start`.
     pub fn ends(&self) -> &[End] {
         &self.ends
     }
 
-    /// Changes one direction.
+    /// Configures one direction of a link.
     pub fn set(&self, from: End, to: End, link: Link) {
         self.links.lock().set(from, to, link);
     }
 
-    /// One direction as it is now.
+    /// Returns the current settings for one direction of a link.
     pub fn get(&self, from: End, to: End) -> Link {
         self.links.lock().get(from, to)
     }
 
-    /// What became of all packets so far.
+    /// Returns the packet counts so far.
     pub fn counts(&self) -> Counts {
         self.links.lock().counts()
     }
@@ -106,7 +109,8 @@ impl Drop for Switch {
 
 impl Shell {
     fn run(self) {
-        // Else it waits for its turn on a busy machine, a tick of the kernel at a time. Who may not goes without.
+        // At normal priority, a busy host delays this thread by whole scheduler ticks. If the
+        // priority cannot be raised, continue anyway.
         let _allowed =
             rustix::process::setpriority_process(Some(rustix::thread::gettid()), PRIORITY);
         let mut packet = vec![0; PACKET_BYTES_MAX];
@@ -128,7 +132,8 @@ impl Shell {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Writes what has arrived. A device whose queue is full loses packets, as a machine's card does.
+    /// Delivers the packets that are due. A device with a full queue drops them, like a real
+    /// network card.
     fn deliver(&self) {
         loop {
             let arrived = self.links.lock().arrived(self.now_ns());
@@ -139,7 +144,7 @@ impl Shell {
         }
     }
 
-    /// Sleeps until a packet comes, or is due.
+    /// Sleeps until a packet is readable or due.
     fn wait(&self) {
         let next = self.links.lock().next_ns();
         let until = next.map_or(SLEEP_NS_MAX, |at| at.saturating_sub(self.now_ns()));
@@ -151,11 +156,12 @@ impl Shell {
         let mut watched: Vec<PollFd<'_>> = watched
             .map(|device| PollFd::new(device, PollFlags::IN))
             .collect();
-        // A signal ends the sleep, and nothing else can.
+        // The only possible error is an interruption by a signal, which just ends the sleep.
         let _interrupted = poll(&mut watched, Some(&timeout));
     }
 
-    /// What is not for one of the machines, multicast say, goes nowhere.
+    /// Routes a packet onto its link. Packets for unknown destinations, such as multicast, are
+    /// dropped.
     fn take(&self, from: End, packet: &[u8]) {
         let Some(to) = destination(packet).and_then(|to| self.by_address.get(&to)) else {
             return;
@@ -178,12 +184,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_destination_of_an_ipv4_packet_is_read_and_nothing_else_is() {
+    fn destination_is_parsed_only_from_ipv4_packets() {
         let mut packet = vec![0_u8; 20];
         packet[0] = 0x45;
         packet[16..20].copy_from_slice(&[10, 77, 1, 2]);
         assert_eq!(destination(&packet), Some(Ipv4Addr::new(10, 77, 1, 2)));
-        assert_eq!(destination(&packet[..19]), None, "cut off");
+        assert_eq!(destination(&packet[..19]), None, "truncated header");
         packet[0] = 0x60;
         assert_eq!(destination(&packet), None, "version 6");
         assert_eq!(destination(&[]), None);

@@ -1,7 +1,8 @@
-//! TUN devices: packets of a namespace as bytes that are read and written.
-//! Promise: a device lives as long as its file is open; the thread that opens one comes back to no other namespace than
-//! it was in, because it ends.
-//! Not here: addresses and routes (`namespace`), what becomes of packets (`switch`).
+//! TUN devices, which expose a namespace's IP packets as reads and writes on a file descriptor.
+//!
+//! A device exists as long as its file descriptor is open. The thread that opens one exits instead
+//! of returning to its original namespace. Addresses and routes are set up by `namespace`, and
+//! packets are forwarded by `switch`.
 
 use std::fs::File;
 use std::io;
@@ -12,14 +13,14 @@ use rustix::fs::{Mode, OFlags};
 use rustix::ioctl::{Setter, opcode};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// `IFNAMSIZ` of the kernel.
+/// The kernel's `IFNAMSIZ`.
 const NAME_BYTES: usize = 16;
-/// `IFF_TUN | IFF_NO_PI`: packets of IP without a header of their own.
+/// `IFF_TUN | IFF_NO_PI`: raw IP packets without a packet information header.
 const FLAGS: u16 = 0x0001 | 0x1000;
-/// `TUNSETIFF`, which the kernel writes with an `int`.
+/// `TUNSETIFF`, whose opcode the kernel defines with an `int` argument.
 const SET_DEVICE: rustix::ioctl::Opcode = opcode::write::<i32>(b'T', 202);
 
-/// `struct ifreq`: a name, and a union of 24 bytes of which the flags are the first two.
+/// `struct ifreq`: a name followed by a 24-byte union whose first two bytes are the flags.
 #[repr(C)]
 struct Request {
     name: [u8; NAME_BYTES],
@@ -27,20 +28,21 @@ struct Request {
     rest: [u8; 22],
 }
 
-/// Moves the calling thread into a network namespace, for good.
+/// Permanently moves the calling thread into a network namespace.
 ///
 /// # Errors
-/// Without the right to do so, or without such a namespace.
+/// Fails without the required privileges, or if the namespace does not exist.
 pub fn enter(namespace: &Path) -> io::Result<()> {
     let file = File::open(namespace)?;
     move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
     Ok(())
 }
 
-/// Makes a device of this name in the namespace of the calling thread; reads and writes of its file do not wait.
+/// Creates a TUN device in the calling thread's namespace and returns its non-blocking file
+/// descriptor.
 ///
 /// # Errors
-/// Without the right to do so, or where the kernel has no TUN.
+/// Fails without the required privileges, or if the kernel lacks TUN support.
 pub fn open(name: &str) -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = rustix::fs::open("/dev/net/tun", flags, Mode::empty())?;
@@ -49,7 +51,7 @@ pub fn open(name: &str) -> io::Result<OwnedFd> {
         flags: FLAGS,
         rest: [0; 22],
     };
-    // The last byte stays zero: the name ends there.
+    // Leave the last byte as the NUL terminator.
     for (to, from) in request.name[..NAME_BYTES - 1].iter_mut().zip(name.bytes()) {
         *to = from;
     }
@@ -59,10 +61,11 @@ pub fn open(name: &str) -> io::Result<OwnedFd> {
 
 #[expect(
     unsafe_code,
-    reason = "the kernel gives a TUN device by this call alone, and no safe one exists for it"
+    reason = "this ioctl is the only way to create a TUN device, and it has no safe wrapper"
 )]
 fn set_device(file: &OwnedFd, request: Request) -> io::Result<()> {
-    // SAFETY: `Request` has the size and layout of `struct ifreq`, which TUNSETIFF reads and does not keep.
+    // SAFETY: `IfReq` has the size and layout of `struct ifreq`, which `TUNSETIFF` reads and does
+    // not retain.
     unsafe { rustix::ioctl::ioctl(file, Setter::<SET_DEVICE, Request>::new(request)) }?;
     Ok(())
 }

@@ -1,6 +1,9 @@
-//! What browsers cannot do and gRPC clients can: say more than one thing on a stream.
-//! Promise: a browser's stream lasts until its page goes, as if the page only had nothing to say.
-//! Not here: gRPC-Web itself (`tonic_web`). What a page has to say goes by calls of its own.
+//! Keeps gRPC-Web streams open after the request body ends.
+//!
+//! A browser cannot stream requests: it sends the whole body first. This module treats the end of a
+//! gRPC-Web body as an idle client rather than a half-close, so the stream lasts until the page
+//! disconnects. The page sends any further requests as unary calls. The gRPC-Web protocol itself is
+//! handled by `tonic_web`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -10,14 +13,15 @@ use tonic::codegen::http::Request as HttpRequest;
 use tonic::codegen::http::header::CONTENT_TYPE;
 use tonic::{Request, Status, Streaming};
 
-/// What the content types of gRPC-Web begin with.
+/// The prefix of all gRPC-Web content types.
 const GRPC_WEB: &str = "application/grpc-web";
 
-/// The request is of a browser: its body was whole before it was sent.
+/// Request extension that marks a gRPC-Web request, whose body was complete before it was sent.
 #[derive(Debug, Clone, Copy)]
 struct SentWhole;
 
-/// Marks what browsers send; to be done before gRPC-Web is turned into gRPC, which looks like any other.
+/// Tags a request if its content type is gRPC-Web. Must run before the translation to gRPC, after
+/// which browser requests look like any other.
 pub(crate) fn marked<B>(mut request: HttpRequest<B>) -> HttpRequest<B> {
     let kind = request.headers().get(CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC_WEB.as_bytes())) {
@@ -26,16 +30,17 @@ pub(crate) fn marked<B>(mut request: HttpRequest<B>) -> HttpRequest<B> {
     request
 }
 
-/// What a client says on a stream.
+/// The messages that a client sends on a stream. For a gRPC-Web client, the stream stays pending
+/// instead of ending.
 pub(crate) struct Saying<I> {
     inbound: I,
-    /// The end of what was said is not the end of the stream.
+    /// True for a gRPC-Web client, where the end of the request body does not end the stream.
     is_sent_whole: bool,
-    /// It has begun, and nothing more can come.
+    /// True once the gRPC-Web request body has been read to its end.
     is_said: bool,
 }
 
-/// What comes up on the stream of a request.
+/// Returns the inbound message stream of a streaming request.
 pub(crate) fn saying<T>(request: Request<Streaming<T>>) -> Saying<Streaming<T>> {
     Saying {
         is_sent_whole: request.extensions().get::<SentWhole>().is_some(),
@@ -48,7 +53,7 @@ impl<T, I: Stream<Item = Result<T, Status>> + Unpin> Stream for Saying<I> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        // Nothing wakes whoever waits here: the end of the response does.
+        // No waker is registered. The stream is dropped when the response ends.
         if self.is_said {
             return Poll::Pending;
         }

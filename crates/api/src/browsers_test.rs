@@ -1,4 +1,4 @@
-//! Claims about streams of browsers; the test is the page and the owner.
+//! Tests for gRPC-Web streams. The test acts as both the browser and the cell leader.
 
 use std::time::Duration;
 
@@ -18,16 +18,16 @@ use super::*;
 use crate::edge::fake;
 use crate::{Health, routes};
 
-/// The next bytes of an answer, if any come while nothing else happens.
+/// Returns the next data frame of a response body, or `None` if none arrives within one second.
 async fn part(body: &mut Body) -> Option<Bytes> {
     let frame = std::future::poll_fn(|context| std::pin::Pin::new(&mut *body).poll_frame(context));
     let frame = timeout(Duration::from_secs(1), frame).await.ok()?;
-    let frame = frame.expect("the answer goes on").expect("no error");
+    let frame = frame.expect("response body is still open").expect("no error");
     frame.into_data().ok()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_can_say_one_thing_only_follows_its_conversation() {
+async fn grpc_web_stream_stays_open_after_request_body_ends() {
     let (edge, fake) = fake::edge();
     let node = routes(&edge, &Health::new().await, &[]);
     let mut node = node.expect("the schema is well formed");
@@ -42,14 +42,14 @@ async fn a_page_that_can_say_one_thing_only_follows_its_conversation() {
     let body = [&[0, 0, 0, 0, length], &begin[..]].concat();
     let request = HttpRequest::post("/antiphon.api.v1.ConversationService/Attach")
         .header("content-type", "application/grpc-web+proto")
-        .body(Body::new(String::from_utf8(body).expect("short and plain")));
+        .body(Body::new(String::from_utf8(body).expect("body is valid UTF-8")));
     let answer = node.call(request.expect("a request")).await;
     let mut page = answer.expect("an answer").into_body();
     assert_eq!(part(&mut page).await, None);
-    let owner = fake.opened.lock().expect("no panic").pop_front();
-    let mut owner = owner.expect("it is opened");
+    let owner = fake.opened.lock().expect("lock is not poisoned").pop_front();
+    let mut owner = owner.expect("the edge opened the stream");
     let said = timeout(Duration::from_secs(60), owner.up.next()).await;
-    assert!(said.is_err(), "the owner hears that the page is gone");
+    assert!(said.is_err(), "the leader must not see the client disconnect");
     let item = AttachResponse {
         response: Some(Told::Item(Item {
             sequence: 1,
@@ -58,7 +58,7 @@ async fn a_page_that_can_say_one_thing_only_follows_its_conversation() {
     };
     let live = forward_down::Response::Attach(item.clone());
     let live = StreamDown::Message(Box::new(live));
-    owner.down.try_send(live).expect("room");
-    let shown = part(&mut page).await.expect("it is shown");
+    owner.down.try_send(live).expect("has capacity");
+    let shown = part(&mut page).await.expect("the item reaches the browser");
     assert!(shown.ends_with(&item.encode_to_vec()));
 }

@@ -1,6 +1,7 @@
-//! Shifts of a floor plan: what a planner should see, and who works when.
-//! Promise: what is too much is remarked, never refused.
-//! Not here: whether a queue is open now (`owner::hours`), reading hours (`router`).
+//! Agent shifts in the routing configuration: scheduling warnings and the shift roster.
+//!
+//! Short rest periods and overtime produce warnings, never errors. Queue opening hours are
+//! evaluated in `leader::opening_hours`, and `router` parses schedules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +14,14 @@ use schedule::{Duty, Hours, Limits, Mark, Roster};
 
 use crate::limits;
 
-/// Remarks of one plan.
+/// Maximum number of shift warnings for one routing configuration.
 const REMARKS_MAX: usize = 100;
-/// Weeks that are looked through, the present one first.
+/// Number of weeks to check for warnings, starting with the current week.
 const WEEKS: u32 = 2;
 const HOUR_MS: u64 = 3_600_000;
 
-/// What a planner should see: shifts with too little rest between them, and weeks with too much work. The first of its
-/// kind in each shift.
+/// Returns warnings about too little rest between shifts and too many hours in a week. Reports only
+/// the first of each kind per shift.
 pub(crate) fn remarks(plan: &FloorPlan, now_ms: u64) -> Vec<String> {
     let mut agents: BTreeMap<_, u32> = BTreeMap::new();
     for name in plan
@@ -37,7 +38,7 @@ pub(crate) fn remarks(plan: &FloorPlan, now_ms: u64) -> Vec<String> {
             .and_then(|hours| read_hours(hours).ok());
         let found = hours.map(|hours| of_shift(hours, now_ms));
         let whose = match agents {
-            1 => "one agent".to_owned(),
+            1 => "1 agent".to_owned(),
             many => format!("{many} agents"),
         };
         let line = move |said| format!("shift {name}, {whose}: {said}");
@@ -46,7 +47,8 @@ pub(crate) fn remarks(plan: &FloorPlan, now_ms: u64) -> Vec<String> {
     of_shifts.take(REMARKS_MAX).collect()
 }
 
-/// A page of the agents who have a shift and of those in reserve, with where each stands.
+/// Returns one page of the agents who have a shift or are in the reserve pool, with each agent's
+/// duty status.
 pub(crate) fn shifts(of: &VersionedPlan, request: &ListShiftsRequest) -> ListShiftsResponse {
     let roster = router::roster(&of.plan);
     let mut listed = of.plan.agents.iter().filter(|(name, profile)| {
@@ -101,12 +103,12 @@ fn of_shift(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
     let zone = hours.zone().clone();
     let limits = Limits::default();
     let mut roster = Roster::new();
-    // One line has room.
+    // Adding one entry to an empty roster cannot exceed its limit.
     let _ = roster.add((), Arc::new(hours));
     let marks = roster.marks(&(), now_ms, WEEKS, limits);
     let rest = marks.iter().find_map(|mark| match *mark {
         Mark::ShortRest { begins_ms, rest_ms } => Some(format!(
-            "{} h of rest before {}, less than {} h",
+            "only {} h of rest before {}, less than the recommended {} h",
             rest_ms / HOUR_MS,
             zone.local(begins_ms),
             limits.rest_ms / HOUR_MS
@@ -115,7 +117,7 @@ fn of_shift(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
     });
     let week = marks.iter().find_map(|mark| match *mark {
         Mark::Overtime { begins_ms, over_ms } => Some(format!(
-            "{} h in the week from {}, more than {} h",
+            "{} h in the week starting {}, more than the recommended {} h",
             (limits.week_ms + over_ms) / HOUR_MS,
             zone.local(begins_ms),
             limits.week_ms / HOUR_MS
@@ -130,10 +132,11 @@ mod tests {
     use super::*;
     use crate::plan_changes::parse;
 
-    /// The fault of the sample after a replacement: its line as the text has it, and the words.
+    /// Replaces `from` with `to` in the sample configuration and returns the source line and
+    /// message of the resulting error.
     fn fault(from: &str, to: &str) -> (String, String) {
         let text = wire::floor::SAMPLE.replacen(from, to, 1);
-        let found = parse(&text).expect_err("the plan is faulty");
+        let found = parse(&text).expect_err("the configuration is invalid");
         assert_eq!(found.len(), 1, "{found:?}");
         let line = text.lines().nth(found[0].line as usize - 1);
         (
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn hours_and_time_zones_that_cannot_be_read_are_told_where_they_stand() {
+    fn invalid_hours_and_time_zones_are_reported_at_their_line() {
         assert!(parse(wire::floor::SAMPLE).is_ok());
         let (line, said) = fault("daily 00:00", "dayly 00:00");
         assert!(line.starts_with("open = "), "{line}");
@@ -160,16 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn the_roster_says_who_works_until_when_and_who_may_be_called_in() {
+    fn roster_shows_shift_changes_and_reserve_rest_time() {
         let shift = "time_zone = \"Europe/Berlin\"\nopen = [\"daily 06:00-14:00\"]";
         let text = format!("{}\n[hours.early]\n{shift}\n", wire::floor::SAMPLE);
-        let mut plan = parse(&text).expect("the plan is sound");
+        let mut plan = parse(&text).expect("the configuration is valid");
         let mut agents = plan.agents.iter_mut();
-        let mut next = || agents.next().expect("is there");
+        let mut next = || agents.next().expect("exists");
         let (works, profile) = next();
-        profile.shift = Some("early".parse().expect("a name"));
+        profile.shift = Some("early".parse().expect("valid name"));
         let (called, profile) = next();
-        profile.shift = Some("early".parse().expect("a name"));
+        profile.shift = Some("early".parse().expect("valid name"));
         profile.pool = Pool::Reserve;
         let names = [works.to_string(), called.to_string()];
         let plan = VersionedPlan {
@@ -197,7 +200,7 @@ mod tests {
         assert_eq!(
             rested,
             [None, Some(7 * HOUR_MS)],
-            "only the reserve is called"
+            "rest time is reported only for reserve agents"
         );
 
         assert_eq!(morning.next_page_token, names[0]);
@@ -207,25 +210,27 @@ mod tests {
     }
 
     #[test]
-    fn shifts_with_little_rest_or_much_work_are_remarked_once() {
+    fn short_rest_and_overtime_are_each_reported_once() {
         let of = |open: &str| {
             let sample = wire::floor::SAMPLE;
             let shift = "time_zone = \"Europe/Berlin\"";
             let text = format!("{sample}\n[hours.early]\n{shift}\nopen = [{open}]\n");
-            let mut plan = parse(&text).expect("the plan is sound");
+            let mut plan = parse(&text).expect("the configuration is valid");
             let mut agents = plan.agents.values_mut();
             for _ in 0..2 {
-                agents.next().expect("is there").shift = Some("early".parse().expect("a name"));
+                agents.next().expect("exists").shift = Some("early".parse().expect("valid name"));
             }
-            // Saturday, 2026-12-19, midnight in UTC.
+            // Saturday, 2026-12-19, 00:00 UTC.
             remarks(&plan, 20_806 * 24 * HOUR_MS)
         };
         assert_eq!(of("\"mon-fri 06:00-14:00\""), [""; 0]);
         assert_eq!(
             of("\"mon-fri 06:00-12:00\", \"sat 09:00-15:00\", \"sun 00:00-06:00\""),
             [
-                "shift early, 2 agents: 9 h of rest before 2026-12-20 00:00 +01:00, less than 11 h",
-                "shift early, 2 agents: 42 h in the week from 2026-12-14 06:00 +01:00, more than 40 h",
+                "shift early, 2 agents: only 9 h of rest before 2026-12-20 00:00 +01:00, less \
+                 than the recommended 11 h",
+                "shift early, 2 agents: 42 h in the week starting 2026-12-14 06:00 +01:00, more \
+                 than the recommended 40 h",
             ]
         );
     }

@@ -1,158 +1,178 @@
-//! The bounds of the API in one place, each with its reason.
-//! Promise: every queue, field, page and wait of this crate is bounded by a constant of this file.
-//! Not here: limits of the listener itself; `node` sets those from the constants named `SERVER_*`.
+//! The size limits, timeouts and retry hints of the API, each with its rationale.
+//!
+//! These constants bound the queues, fields, pages and waits in this crate. The `server` crate
+//! configures the listener from the `SERVER_*` constants.
 
 use std::time::Duration;
 
-/// Longest text of a message or a note in bytes. Checked by us, not by the receive limit, so that a
-/// stream lives on with a typed reason.
+/// Maximum length of a message or note, in bytes. Enforced by validation rather than by the receive
+/// limit, so that an oversized text gets a typed refusal and the stream stays open.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
-/// Longest reason of a close in bytes.
+/// Maximum length of the reason for closing a conversation or for a supervisor action, in bytes.
 pub const CLOSE_REASON_BYTES_MAX: usize = 1024;
-/// Longest comment of a rating in bytes.
+/// Maximum length of a rating comment, in bytes.
 pub const COMMENT_BYTES_MAX: usize = 4 * 1024;
-/// Longest short field in bytes: names, reasons of agents, display names.
+/// Maximum length of a short field, in bytes: names, display names and agent status reasons.
 pub const SHORT_BYTES_MAX: usize = 128;
-/// Most topics of a conversation.
+/// Maximum number of topics per conversation.
 pub const TOPICS_MAX: usize = 16;
-/// Most attributes of a customer that come with an open.
+/// Maximum number of customer attributes in an `Open` request.
 pub const ATTRIBUTES_MAX: usize = domain::plan::ATTRIBUTES_MAX;
-/// Longest text of a floor plan in bytes.
+/// Maximum size of a routing configuration file, in bytes.
 pub const PLAN_BYTES_MAX: usize = 1024 * 1024;
 
-/// Largest request that the API decodes: a text of 64 KiB with its envelope, four times over.
+/// Maximum size of a request, in bytes: four times the 64 KiB text limit, to leave room for the
+/// other fields.
 pub const RECEIVE_BYTES_MAX: usize = 256 * 1024;
-/// Largest request of `ClusterService`: a floor plan of 1 MiB with its envelope, four times over.
+/// Maximum size of a `ClusterService` request, in bytes: four times the 1 MiB routing configuration
+/// limit.
 pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Largest answer: a transcript page or a held conversation is at most 1 MiB of text; an agent's
-/// listing of 1,000 rows stays far below.
+/// Maximum size of a response, in bytes. A transcript page or an assigned conversation has at most
+/// 1 MiB of text, and a list of 1,000 agents is far smaller than the limit.
 pub const SEND_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// A unary call waits no longer, whatever its client asks for.
+/// Maximum duration of a unary call, regardless of the client's deadline.
 pub const UNARY_DEADLINE: Duration = Duration::from_secs(10);
-/// The edge gives up this much before the client's own deadline, so that the typed answer arrives: request and answer take 220 ms
-/// between the furthest sites, and twice that where one of them is lost and sent again. Of a short deadline it is a quarter.
+/// How long before the client's deadline the edge times out, so that the client still receives a
+/// typed error.
+///
+/// The round-trip time between the most distant sites is 220 ms, or twice that with one
+/// retransmission. The margin is capped at a quarter of the client's timeout.
 pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
-/// Of several cells that are asked for a list, one without an answer by then is left out and named: an election of the
-/// slowest profile takes less.
+/// How long a call to several cells waits for each one before reporting it as missing. Longer than
+/// an election under the slowest timing profile.
 pub const CELLS_WAIT: Duration = Duration::from_secs(5);
-/// The check of a floor plan waits this long for the version in force, then says what the node knows.
+/// How long routing configuration validation waits for the active version before it falls back to
+/// this node's copy.
 pub const CHECK_PLAN_WAIT: Duration = Duration::from_secs(2);
-/// A stream whose first message has not come by then is ended.
+/// How long the edge waits for a stream's first message before it ends the stream.
 pub const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
-/// A stream that its owner has not opened by then is refused.
+/// How long the edge waits for the leader to accept a stream before it refuses the stream.
 pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
 
-/// Client streams open on one node. 20,000 idle streams take about 20 KB each: 400 MB.
+/// Maximum number of client streams per node. An idle stream uses about 20 KB, so 20,000 use 400
+/// MB.
 pub const STREAMS_MAX: usize = 20_000;
-/// Refusals made at the edge that wait for one reader. Full means that its sending waits.
+/// Maximum number of unread edge refusals per stream. At the limit, the edge stops reading from the
+/// client.
 pub const STREAM_REFUSED_BOUND: usize = 16;
-/// Acts of one stream that are proposed and not yet answered. Full means that its next act waits.
+/// Maximum number of actions per stream that are proposed and awaiting a response. At the limit,
+/// the next action waits.
 pub const STREAM_ACTS_MAX: usize = 128;
-/// A stream whose client was told to wait, because it writes more often than it may, is read on after this
-/// at the latest: sooner where the client may write sooner.
+/// Maximum time for which the leader stops reading from a rate-limited stream. Reading resumes
+/// earlier if the rate limit allows it.
 pub const FLOOD_HELD_MAX: Duration = Duration::from_secs(1);
-/// How long an owner that goes away waits for answers to what was proposed: a few commits.
+/// How long an ending stream waits for the results of actions that were already proposed. Long
+/// enough for a few commits.
 pub const LAST_ANSWERS_WAIT: Duration = Duration::from_millis(500);
 
-/// Retry hint where another leader will be found soon: about one election of the profile `lan`.
+/// Retry hint for a leader change, in milliseconds: about one election under the `lan` profile.
 pub const RETRY_LEADER_MS: u64 = 150;
-/// Retry hint where a quorum is missing.
+/// Retry hint for a lost quorum, in milliseconds.
 pub const RETRY_QUORUM_MS: u64 = 1_000;
-/// Retry hint where a bound was reached.
+/// Retry hint for an exhausted limit, in milliseconds.
 pub const RETRY_BUSY_MS: u64 = 250;
-/// The pause advised where an archive is being indexed or mended.
+/// Retry hint while an archive is being indexed or repaired, in milliseconds.
 pub const RETRY_ARCHIVE_MS: u64 = 1_000;
-/// Retry hint of a node that goes away or is full: its clients go elsewhere, at once but not all together.
+/// Retry hint for a draining or full node, in milliseconds. Clients should move to another node
+/// promptly, but not all at the same instant.
 pub const RETRY_ELSEWHERE_MS: u64 = 100;
 
-/// Items of a transcript page: default and most.
+/// Default and maximum number of transcript items per page.
 pub const TRANSCRIPT_PAGE: Page = Page {
     usual: 500,
     most: 1_000,
 };
-/// Conversations of a page: default and most.
+/// Default and maximum number of conversations per page.
 pub const CONVERSATIONS_PAGE: Page = Page {
     usual: 100,
     most: 1_000,
 };
-/// Agents of a page: default and most.
+/// Default and maximum number of agents per page.
 pub const AGENTS_PAGE: Page = Page {
     usual: 200,
     most: 1_000,
 };
-/// Earlier conversations: default and most.
+/// Default and maximum number of a customer's earlier conversations per response.
 pub const EARLIER_PAGE: Page = Page {
     usual: 20,
     most: 100,
 };
-/// Archived conversations: default and most.
+/// Default and maximum number of archived conversations per page.
 pub const ARCHIVE_PAGE: Page = Page {
     usual: 50,
     most: ports::ARCHIVE_PAGE_MAX,
 };
-/// Bytes of text after which a transcript page ends early.
+/// Number of text bytes after which a transcript page ends early.
 pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
-/// Conversations that a listing looks at before it lets others work: about a millisecond.
+/// Number of conversations that a listing scans before it yields to other tasks. Takes about one
+/// millisecond.
 pub const LISTING_SCAN_MAX: usize = 4_096;
-/// Conversations shown at the head of a queue's line.
+/// Maximum number of waiting conversations returned from the head of a queue.
 pub const LINE_HEAD_MAX: usize = 100;
-/// Changes of a transcript that are shown with why a conversation waits: four times its receipts.
+/// Maximum number of transcript changes in a conversation's explanation: four times the number of
+/// routing decisions that a conversation keeps.
 pub const CHANGES_EXPLAINED_MAX: usize = 32;
-/// Lines of the list of changes between two floor plans.
+/// Maximum number of lines in the summary of changes between two routing configurations.
 pub const CHANGES_MAX: usize = 1_000;
-/// Bytes of the texts of the differences between two floor plans: a client reads answers of 4 MiB.
+/// Maximum total size of the structured differences between two routing configurations, in bytes.
+/// Clients accept responses of up to 4 MiB.
 pub const DIFFERENCES_BYTES_MAX: usize = 1024 * 1024;
 
-/// A floor stream for which no node with a replica answers for this long is ended, so that its client goes
-/// on at another node.
+/// How long a statistics stream waits for any node with a replica to respond. The stream then ends
+/// so that the client can reconnect to another node.
 pub const FLOOR_SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Turns of a floor stream without news after which a view follows nevertheless, for the ages.
+/// Number of intervals without a state change after which a statistics stream sends an update
+/// anyway, to refresh durations.
 pub const FLOOR_QUIET_TURNS: u32 = 10;
-/// Other nodes are asked for the floor no longer than this.
+/// Timeout for fetching real-time statistics from other nodes.
 pub const FLOOR_ASK_MAX: Duration = Duration::from_secs(1);
-/// Floor streams: the shortest, usual and longest pause between two responses.
+/// Minimum interval between updates on a statistics stream, in milliseconds.
 pub const FLOOR_EVERY_MS_MIN: u32 = 250;
-/// See [`FLOOR_EVERY_MS_MIN`].
+/// Default interval between updates on a statistics stream, in milliseconds.
 pub const FLOOR_EVERY_MS_USUAL: u32 = 1_000;
-/// See [`FLOOR_EVERY_MS_MIN`].
+/// Maximum interval between updates on a statistics stream, in milliseconds.
 pub const FLOOR_EVERY_MS_MAX: u32 = 60_000;
 
-/// HTTP/2 streams of one connection.
+/// Maximum number of concurrent HTTP/2 streams per connection.
 pub const SERVER_STREAMS_PER_CONNECTION: u32 = 256;
-/// Calls of one connection under way; streams count until they have begun.
+/// Maximum number of calls in progress per connection. A streaming call counts only until it has
+/// started.
 pub const SERVER_CALLS_PER_CONNECTION: usize = 256;
-/// Resets by our own errors before a connection is closed.
+/// Maximum number of HTTP/2 stream resets that the server sends because of errors before it closes
+/// the connection.
 pub const SERVER_LOCAL_RESETS_MAX: usize = 256;
-/// Header list of a request in bytes.
+/// Maximum size of a request's header list, in bytes.
 pub const SERVER_HEADER_BYTES_MAX: u32 = 8 * 1024;
-/// HTTP/2 ping to a silent client.
+/// Interval between HTTP/2 keepalive pings to an idle client.
 pub const SERVER_KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
-/// A client that answers no ping for this long is gone.
+/// How long the server waits for a ping response before it closes the connection.
 pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
-/// One call with the reading of its request; a stream counts until it has begun. Twice
-/// [`UNARY_DEADLINE`]: as long to send as to answer.
+/// Timeout for a call, including reading its request. For a stream, it applies only until the
+/// stream has started. Twice [`UNARY_DEADLINE`], to allow as long for sending as for processing.
 pub const SERVER_CALL_WAIT: Duration = Duration::from_secs(20);
-/// Setting up a connection, TLS included.
+/// Timeout for setting up a connection, including the TLS handshake.
 pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 
-/// The longest that a floor stream with this pause says nothing: until it is quiet or has had no answer for long enough, and
-/// the turn that finds it so. Each view tells its client, who waits no less.
+/// Returns the maximum gap between two messages on a statistics stream with the interval `every`.
+///
+/// The gap is the longer of the idle and unreachable timeouts, plus the interval and fetch that
+/// detect the condition. Each update carries this value, and clients must wait at least that long.
 pub fn floor_silence_max(every: Duration) -> Duration {
     FLOOR_SILENCE_MAX.max(every * FLOOR_QUIET_TURNS) + every + FLOOR_ASK_MAX
 }
 
-/// Bounds of a page size.
+/// The default and maximum size of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Page {
-    /// Taken for 0.
+    /// The size used if the request specifies 0.
     pub usual: usize,
-    /// More is capped to this, never refused.
+    /// The maximum size. Larger requests are capped, not refused.
     pub most: usize,
 }
 
 impl Page {
-    /// The size that `asked` means.
+    /// Returns the page size to use for the requested size.
     pub fn size(self, asked: u32) -> usize {
         match asked {
             0 => self.usual,
@@ -166,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_size_is_capped_and_never_refused() {
+    fn page_size_is_defaulted_and_capped() {
         assert_eq!(TRANSCRIPT_PAGE.size(0), 500);
         assert_eq!(TRANSCRIPT_PAGE.size(7), 7);
         assert_eq!(TRANSCRIPT_PAGE.size(u32::MAX), 1_000);

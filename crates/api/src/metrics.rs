@@ -1,8 +1,11 @@
-//! What an API listener counts of its calls: how many, how they ended, how long they took.
-//! Promise: a traced call has a span, one that failed by our fault always; each call is counted once, when its
-//! last word is given or its client has gone, and as what its client was told, also where the listener ended
-//! it; a path that is no method of ours is counted under one name, so that nobody can add series.
-//! Not here: the page on which it stands (`node::metrics`), messages of streams.
+//! RPC metrics and tracing for the API listener: call counts, status codes and latency.
+//!
+//! Each call is counted once, when its status is sent or its client disconnects. It is counted
+//! under the code that the client received, even if the listener ended the call. Unknown paths
+//! share one label, so clients cannot create new time series. A traced call has a span, and so does
+//! a call that fails because of a server error.
+//!
+//! Individual stream messages are not counted. The `server` crate exports the metrics.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -20,29 +23,29 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-/// Calls by their end.
+/// Counter of completed calls, by status code.
 pub const REQUESTS: Series = Series {
     name: "antiphon_rpc_requests_total",
     kind: Kind::Counter,
-    help: "Calls of the public API that have ended, by gRPC code; a stream is one call.",
+    help: "Completed public API calls, by gRPC status code. A stream counts as one call.",
     labels: &["service", "method", "code"],
 };
-/// Their time.
+/// Histogram of unary call latency.
 pub const DURATION: Series = Series {
     name: "antiphon_rpc_duration_seconds",
     kind: Kind::Histogram,
-    help: "Time from a unary call's head to its last word; streams are left out.",
+    help: "Latency of unary public API calls, from the request headers to the final status. Excludes streams.",
     labels: &["service", "method"],
 };
-/// Streams now.
+/// Gauge of open client streams.
 pub const OPEN_STREAMS: Series = Series {
     name: "antiphon_rpc_open_streams",
     kind: Kind::Gauge,
-    help: "Streams of customers, agents and floors that are open.",
+    help: "Open customer, agent and real-time statistics streams.",
     labels: &[],
 };
 
-/// How a call ended, as gRPC writes it.
+/// The names of the gRPC status codes, indexed by their numeric value.
 const CODES: [&str; 17] = [
     "OK",
     "CANCELLED",
@@ -62,19 +65,19 @@ const CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The name of what is no method of ours.
+/// The service and method label for unknown paths.
 const OTHER: &str = "other";
 
-/// One method of the API.
+/// The metrics of one RPC method.
 #[derive(Debug)]
 pub struct Method {
-    /// `antiphon.api.v1.ConversationService`.
+    /// The full service name, such as `antiphon.api.v1.ConversationService`.
     pub service: String,
-    /// `Send`.
+    /// The method name, such as `Send`.
     pub method: String,
     path: String,
     ended: [Counter; CODES.len()],
-    /// Times of a unary method; none for a stream.
+    /// The latency histogram, or `None` for a streaming method.
     pub took: Option<Histogram>,
 }
 
@@ -89,7 +92,8 @@ impl Method {
         }
     }
 
-    /// Calls that ended, by the name of the code; codes that never came are left out.
+    /// Returns the number of completed calls per status code name, omitting codes with a count of
+    /// zero.
     pub fn ended(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         let counts = self.ended.iter().map(Counter::get);
         CODES
@@ -99,19 +103,20 @@ impl Method {
     }
 }
 
-/// The calls of an API listener.
+/// The metrics of all methods on an API listener.
 #[derive(Debug)]
 pub struct RpcMetrics {
-    /// By path.
+    /// Sorted by request path.
     methods: Vec<Method>,
     other: Method,
 }
 
 impl RpcMetrics {
-    /// Nothing counted yet, for every method of the schema.
+    /// Creates zeroed metrics for every method in the public schema.
     ///
     /// # Errors
-    /// When the schema that was compiled in cannot be read.
+    ///
+    /// Fails if the embedded protobuf descriptors cannot be decoded.
     pub fn new() -> Result<Self, prost::DecodeError> {
         let schema = FileDescriptorSet::decode(pb::DESCRIPTORS)?;
         let public = schema
@@ -135,12 +140,12 @@ impl RpcMetrics {
         })
     }
 
-    /// Every method, and what is none.
+    /// Returns the metrics of every method, followed by the entry for unknown paths.
     pub fn methods(&self) -> impl Iterator<Item = &Method> {
         self.methods.iter().chain([&self.other])
     }
 
-    /// Counts a call that was answered before any service heard of it.
+    /// Counts a call that was refused before it reached a service.
     pub fn refused(&self, path: &str, code: Code) {
         let method = self.at(self.find(path));
         if let Some(count) = method.ended.get(code as usize) {
@@ -148,7 +153,7 @@ impl RpcMetrics {
         }
     }
 
-    /// Where the method of a path stands.
+    /// Returns the index in `methods` for a request path.
     fn find(&self, path: &str) -> Option<usize> {
         self.methods
             .binary_search_by(|method| method.path.as_str().cmp(path))
@@ -160,15 +165,17 @@ impl RpcMetrics {
     }
 }
 
-/// What a listener answers to a call in place of its service. It travels in the request's extensions and is
-/// given before the service is dropped; without it a dropped call is one that its client gave up.
+/// The status code that the listener returns in place of the service's response.
+///
+/// It is stored in the request extensions and must be set before the service future is dropped.
+/// Otherwise a dropped call is counted as canceled by the client.
 #[derive(Debug, Clone, Default)]
 pub struct Verdict(Arc<OnceLock<Code>>);
 
 impl Verdict {
-    /// Says how the call ends. The first word counts.
+    /// Sets the status code of the call. Only the first value is kept.
     pub fn give(&self, code: Code) {
-        // A second word changes nothing.
+        // Later values are ignored.
         let _ = self.0.set(code);
     }
 
@@ -177,7 +184,7 @@ impl Verdict {
     }
 }
 
-/// Counts the calls of the services that it wraps, and shows those that are traced.
+/// A layer that records metrics for every call, and spans for traced calls.
 #[derive(Debug, Clone)]
 pub(crate) struct CountedLayer {
     pub(crate) metrics: Arc<RpcMetrics>,
@@ -195,13 +202,13 @@ impl<S> Layer<S> for CountedLayer {
     }
 }
 
-/// A service whose calls are counted and not traced.
+/// Wraps a service so that its calls are counted but not traced.
 pub fn counted<S>(metrics: Arc<RpcMetrics>, service: S) -> CountedService<S> {
     let tracer = Tracer::default();
     CountedLayer { metrics, tracer }.layer(service)
 }
 
-/// Services whose calls are counted.
+/// A service that records metrics for its calls.
 #[derive(Debug, Clone)]
 pub struct CountedService<S> {
     inner: S,
@@ -223,10 +230,10 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        // Counted as cancelled if the call is dropped before it is answered.
+        // If the call is dropped before it has a status, it is counted as canceled.
         let mut call = Call::begin(&self.layer, request.uri().path(), request.headers());
         call.verdict = request.extensions().get().cloned();
-        // What comes after goes on with our span.
+        // Make this span the parent of all downstream spans.
         if let Some(span) = &call.span
             && let Ok(ours) = HeaderValue::try_from(span.trace().to_string())
         {
@@ -239,23 +246,23 @@ where
     }
 }
 
-/// What headers say of a trace; a text that is no `traceparent` says nothing.
+/// Parses the `traceparent` header. Returns `None` if it is missing or invalid.
 pub(crate) fn asked(headers: &HeaderMap) -> Option<TraceParent> {
     headers.get(TRACEPARENT)?.to_str().ok()?.parse().ok()
 }
 
-/// A call that is counted once.
+/// Tracks one call and counts it exactly once.
 #[derive(Debug)]
 struct Call {
     layer: CountedLayer,
     method: Option<usize>,
     begun: Instant,
     counted: bool,
-    /// Whether it came with a word about being traced.
+    /// True if the client sent a valid `traceparent` header.
     was_asked: bool,
-    /// What the listener may say in place of the service.
+    /// The status code that the listener may set in place of the service's.
     verdict: Option<Verdict>,
-    /// Its span, if it is a unary call and traced. The messages of a stream have one each.
+    /// The span of a traced unary call. Streams have one span per message instead.
     span: Option<OpenSpan>,
 }
 
@@ -279,7 +286,7 @@ impl Call {
         call
     }
 
-    /// Counts the call if these headers or trailers say how it ended.
+    /// Counts the call if these headers or trailers contain its status.
     fn heard(&mut self, headers: &HeaderMap) {
         if let Some(status) = Status::from_header_map(headers) {
             self.end(status.code());
@@ -300,7 +307,7 @@ impl Call {
             path = method.path,
             ?code,
             took_ms = lasted.as_secs_f64() * 1_000.0,
-            "a call has ended"
+            "call completed"
         );
         if let Some(took) = &method.took {
             took.count(lasted);
@@ -308,7 +315,8 @@ impl Call {
         }
     }
 
-    /// Ends the span. A call that failed by our fault has one also if it was not drawn.
+    /// Ends the call's span. A call that failed because of a server error gets a span even if it
+    /// was not sampled.
     fn end_span(&mut self, code: Code, method: &Method) {
         let is_ours = matches!(
             code,
@@ -340,7 +348,7 @@ impl Drop for Call {
     }
 }
 
-/// A response whose trailers are looked at.
+/// A response body that records the status code from its trailers.
 #[derive(Debug)]
 pub struct CountedBody<B> {
     body: B,

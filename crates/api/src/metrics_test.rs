@@ -1,4 +1,4 @@
-//! Claims about what is counted of calls.
+//! Tests for RPC metrics.
 
 use pb::api::v1::{GetStatusRequest, SendRequest};
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
@@ -16,7 +16,7 @@ async fn node() -> (Routes, Arc<RpcMetrics>) {
     (routes, edge.rpc().clone())
 }
 
-/// What is counted of a method: calls by code, and how many have a time.
+/// Returns a method's call counts by status code and its number of latency samples.
 fn counted(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u64) {
     let found = metrics.methods().find(|known| known.method == method);
     let found = found.expect("a method of the schema");
@@ -25,14 +25,14 @@ fn counted(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u64
 }
 
 #[tokio::test]
-async fn a_call_is_counted_by_how_it_ended_also_when_it_is_refused_for_its_size() {
+async fn calls_are_counted_by_status_including_oversized_requests() {
     let (routes, metrics) = node().await;
     let mut operator = ClusterServiceClient::new(routes.clone());
     for _ in 0..2 {
         operator
             .get_status(GetStatusRequest {})
             .await
-            .expect("it is answered");
+            .expect("the call succeeds");
     }
     assert_eq!(counted(&metrics, "GetStatus"), (vec![("OK", 2)], 2));
     let mut customer = ConversationServiceClient::new(routes);
@@ -43,12 +43,12 @@ async fn a_call_is_counted_by_how_it_ended_also_when_it_is_refused_for_its_size(
     customer
         .send(send(""))
         .await
-        .expect_err("it names no conversation");
+        .expect_err("the conversation ID is missing");
     let long = "x".repeat(crate::limits::RECEIVE_BYTES_MAX);
     customer
         .send(send(&long))
         .await
-        .expect_err("it is too large");
+        .expect_err("the request is too large");
     assert_eq!(
         counted(&metrics, "Send"),
         (vec![("INVALID_ARGUMENT", 2)], 2)
@@ -56,7 +56,7 @@ async fn a_call_is_counted_by_how_it_ended_also_when_it_is_refused_for_its_size(
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_is_cancelled() {
+async fn dropped_call_is_counted_once() {
     let (mut routes, metrics) = node().await;
     let request = http::Request::builder()
         .method("POST")
@@ -65,7 +65,7 @@ async fn a_call_that_is_given_up_is_cancelled() {
         .header("content-type", "application/grpc")
         .body(tonic::body::Body::empty())
         .expect("well formed");
-    let response = routes.call(request).await.expect("it has begun");
+    let response = routes.call(request).await.expect("the call starts");
     drop(response);
     let (ended, _) = counted(&metrics, "Send");
     assert_eq!(
@@ -76,7 +76,7 @@ async fn a_call_that_is_given_up_is_cancelled() {
 }
 
 #[tokio::test]
-async fn paths_that_are_no_method_share_one_name() {
+async fn unknown_paths_share_one_label() {
     let (mut routes, metrics) = node().await;
     let before = metrics.methods().count();
     for path in ["/a", "/b/c", "/antiphon.api.v1.ConversationService/Nothing"] {
@@ -86,7 +86,7 @@ async fn paths_that_are_no_method_share_one_name() {
         let request = request
             .body(tonic::body::Body::empty())
             .expect("well formed");
-        drop(routes.call(request).await.expect("it is answered"));
+        drop(routes.call(request).await.expect("the call gets a response"));
     }
     let (ended, _) = counted(&metrics, OTHER);
     assert_eq!(

@@ -1,6 +1,8 @@
-//! What one floor plan changes against another: key by key, and as lines to read before it is applied.
-//! Promise: a line for each part of the plan that differs; both forms are bounded.
-//! Not here: finding the differences (`wire::floor`), whether the plan is sound (`domain::control`).
+//! Parses routing configurations and describes how two versions differ, both key by key and as a
+//! readable summary.
+//!
+//! The summary has one line per changed section. Both forms are bounded in size. `codec` computes
+//! the differences and `topology` validates the configuration.
 
 use domain::ids::AttributeId;
 use domain::plan::{AttributePlan, AttributeType, CustomerAttribute, FloorPlan, Pool};
@@ -10,25 +12,29 @@ use wire::floor::{DifferenceKind, KeyDifference, PlanDifference, differences};
 
 use crate::limits;
 
-/// Keys of one part that a line names.
+/// Maximum number of changed keys listed in one summary line.
 const KEYS_SHOWN: usize = 6;
-/// Characters of a value that a line shows.
+/// Maximum number of characters of a value shown in a summary line.
 const VALUE_SHOWN: usize = 40;
-/// Remarks on one plan.
+/// Maximum number of warnings for one routing configuration.
 const REMARKS_MAX: usize = 100;
 
-/// The plan that a text describes.
+/// Parses and validates a routing configuration.
 ///
 /// # Errors
-/// Every fault in order of its place, those of hours, time zones and words too.
+///
+/// Returns all validation errors in source order, including those in opening hours, time zones and
+/// intake rules.
 pub fn parse(text: &str) -> Result<FloorPlan, Vec<PlanFault>> {
     parse_placed(text, |_| Vec::new())
 }
 
-/// The same, with what does not fit to where cells vote.
+/// Parses and validates a routing configuration, also reporting the cell placement errors that
+/// `misplaced` returns.
 ///
 /// # Errors
-/// As `parse`.
+///
+/// Returns all validation errors, as `parse` does.
 pub fn parse_placed(
     text: &str,
     misplaced: impl Fn(&FloorPlan) -> Vec<domain::control::PlanFault>,
@@ -37,11 +43,12 @@ pub fn parse_placed(
     wire::floor::parse_with(text, further).map_err(faults)
 }
 
-/// The lines, in the order of the text. Without a plan before, everything is new.
+/// Returns one summary line per changed section, in file order. If `before` is `None`, returns a
+/// single line that describes the new configuration.
 pub fn between(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<String> {
     if before.is_none() {
         return vec![format!(
-            "the first floor plan: {} sites, {} queues, {} agents",
+            "initial routing configuration: {} sites, {} queues, {} agents",
             after.sites.len(),
             after.queues.len(),
             after.agents.len()
@@ -56,15 +63,15 @@ pub fn between(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<String> {
     lines
 }
 
-/// What clients may say of customers now and may not with the plan after: what they go on saying is left out. And contracts that
-/// limit nobody.
+/// Returns warnings about a new routing configuration: customer attributes or values that will no
+/// longer be accepted from clients, and outsourcer limits that apply to no agent.
 pub fn remarks(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<String> {
     let declared = before.into_iter().flat_map(|plan| &plan.attributes);
     let told = declared.filter_map(|(name, attribute)| {
         let less = taken_away((name, attribute), after)?;
         Some(format!(
-            "attribute {name} {less}: change the clients first. What they still say of it is left out, and no row of the \
-             intake table goes by it"
+            "attribute {name} {less}: update clients first. Values that are no longer accepted \
+             are dropped and match no intake rule"
         ))
     });
     told.chain(idle_contracts(after))
@@ -72,7 +79,8 @@ pub fn remarks(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<String> {
         .collect()
 }
 
-/// Sites with a limit for outsourcers and no agent to whom it applies: most likely the agents' pool was forgotten.
+/// Returns a warning for each site that has an outsourcer limit but no outsourced agents. This
+/// usually means that the agents' pool was not set.
 fn idle_contracts(plan: &FloorPlan) -> impl Iterator<Item = String> {
     let limited = plan.sites.iter();
     let limited = limited.filter_map(|(name, site)| {
@@ -89,7 +97,7 @@ fn idle_contracts(plan: &FloorPlan) -> impl Iterator<Item = String> {
     });
     idle.map(|(name, key)| {
         format!(
-            "site {name}: {key} limits nobody, because no agent there has pool = \"outsourcer\""
+            "site {name}: {key} has no effect because no agent at this site has pool = \"outsourcer\""
         )
     })
 }
@@ -108,15 +116,16 @@ fn taken_away((name, before): (&AttributeId, &AttributePlan), after: &FloorPlan)
         (AttributePlan::Listed(values), Some(_)) => {
             let gone = values.iter().filter(is_refused);
             let gone: Vec<&str> = gone.map(String::as_str).collect();
-            (!gone.is_empty()).then(|| format!("no longer has {}", short(&gone.join(", "))))
+            (!gone.is_empty()).then(|| format!("no longer allows {}", short(&gone.join(", "))))
         }
         (AttributePlan::Any(_), Some(now)) => {
-            (now != before).then(|| "takes other values".to_owned())
+            (now != before).then(|| "accepts different values".to_owned())
         }
     }
 }
 
-/// What differs, key by key, as the API tells it; and how many parts were left out beside them.
+/// Returns the key-by-key differences in API form, and the number of sections omitted because of
+/// the size limit.
 pub fn listed(before: Option<&FloorPlan>, after: &FloorPlan) -> (Vec<api::PlanDifference>, u32) {
     let all = differences(before, after);
     let mut bytes = 0;
@@ -129,7 +138,7 @@ pub fn listed(before: Option<&FloorPlan>, after: &FloorPlan) -> (Vec<api::PlanDi
     (listed, left_out)
 }
 
-/// The faults of a plan, as the API lists them.
+/// Converts validation errors into their API form.
 fn faults(found: Vec<wire::floor::FloorFault>) -> Vec<PlanFault> {
     let fault = |fault: wire::floor::FloorFault| PlanFault {
         line: fault.line,
@@ -140,7 +149,7 @@ fn faults(found: Vec<wire::floor::FloorFault>) -> Vec<PlanFault> {
     found.into_iter().map(fault).collect()
 }
 
-/// Bytes of the texts of a difference.
+/// Returns the total size of the strings in a difference, in bytes.
 fn size(told: &PlanDifference) -> usize {
     let value = |value: &Option<String>| value.as_ref().map_or(0, String::len);
     let key = |key: &KeyDifference| key.key.len() + value(&key.old) + value(&key.new);
@@ -213,7 +222,7 @@ mod tests {
     fn plan_with(agents: &[(&str, u32)]) -> FloorPlan {
         let agent = |capacity| AgentPlan {
             display_name: "Ana".into(),
-            site: SiteId::new("fra").expect("a name"),
+            site: SiteId::new("fra").expect("valid name"),
             capacity,
             skills: BTreeMap::new(),
             languages: BTreeMap::new(),
@@ -225,7 +234,7 @@ mod tests {
             shift: None,
         };
         FloorPlan {
-            tenant: TenantId::new("default").expect("a name"),
+            tenant: TenantId::new("default").expect("valid name"),
             sites: BTreeMap::new(),
             skills: BTreeMap::new(),
             languages: BTreeMap::new(),
@@ -238,14 +247,14 @@ mod tests {
             queues: BTreeMap::new(),
             agents: agents
                 .iter()
-                .map(|(name, capacity)| (AgentId::new(name).expect("a name"), agent(*capacity)))
+                .map(|(name, capacity)| (AgentId::new(name).expect("valid name"), agent(*capacity)))
                 .collect(),
             policy: FloorPolicy::default(),
         }
     }
 
     #[test]
-    fn a_line_names_what_was_added_removed_and_changed() {
+    fn summary_lists_added_removed_and_changed_sections() {
         let before = plan_with(&[("ana", 100), ("bo", 100)]);
         let after = plan_with(&[("ana", 80), ("cy", 100)]);
         let lines = between(Some(&before), &after);
@@ -259,12 +268,13 @@ mod tests {
         );
     }
 
-    /// The plan with one account and one rule of these boosts.
+    /// Returns a configuration with one channel account and one intake rule that have the given
+    /// boosts.
     fn boosted(account_ms: u64, rule_ms: u64) -> FloorPlan {
-        let queue = QueueId::new("help").expect("a name");
+        let queue = QueueId::new("help").expect("valid name");
         let account = AccountPlan {
-            channel: ChannelId::new("web").expect("a name"),
-            site: SiteId::new("fra").expect("a name"),
+            channel: ChannelId::new("web").expect("valid name"),
+            site: SiteId::new("fra").expect("valid name"),
             queue: queue.clone(),
             boost_ms: account_ms,
             residency: domain::plan::Residency::default(),
@@ -274,14 +284,14 @@ mod tests {
             ..IntakeRule::to(queue)
         };
         FloorPlan {
-            accounts: BTreeMap::from([(AccountId::new("web").expect("a name"), account)]),
+            accounts: BTreeMap::from([(AccountId::new("web").expect("valid name"), account)]),
             intake: vec![rule],
             ..plan_with(&[])
         }
     }
 
     #[test]
-    fn a_boost_that_changes_is_told_with_both_times() {
+    fn changed_boost_shows_old_and_new_values() {
         assert_eq!(
             between(Some(&boosted(0, 90_000)), &boosted(30_000, 120_000)),
             [
@@ -292,23 +302,23 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_gone_is_told_by_its_place() {
+    fn removed_intake_rule_is_identified_by_position() {
         let mut after = boosted(0, 0);
         after.intake.clear();
         assert_eq!(between(Some(&boosted(0, 0)), &after), ["intake 1: removed"]);
     }
 
     #[test]
-    fn the_same_plan_changes_nothing() {
+    fn identical_configs_have_no_changes() {
         let plan = plan_with(&[("ana", 100)]);
         assert!(between(Some(&plan), &plan).is_empty());
     }
 
     #[test]
-    fn what_clients_may_no_longer_say_of_customers_is_remarked() {
+    fn removed_attributes_and_values_produce_warnings() {
         let with = |attributes: &[(&str, AttributePlan)]| {
             let named = attributes.iter().cloned();
-            let named = named.map(|(name, plan)| (name.parse().expect("a name"), plan));
+            let named = named.map(|(name, plan)| (name.parse().expect("valid name"), plan));
             FloorPlan {
                 attributes: named.collect(),
                 ..plan_with(&[])
@@ -330,7 +340,7 @@ mod tests {
         assert_eq!(
             told(&[("level", listed(&["diamond", "gold"]))]),
             [
-                "attribute level no longer has silver",
+                "attribute level no longer allows silver",
                 "attribute orders is no longer declared"
             ]
         );
@@ -339,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_for_outsourcers_where_nobody_works_for_one_is_remarked() {
+    fn outsourcer_limit_without_outsourced_agents_produces_warning() {
         let site = SitePlan {
             display_name: "Frankfurt".into(),
             time_zone: "Europe/Berlin".into(),
@@ -347,7 +357,7 @@ mod tests {
             outsourced_per_hour: None,
         };
         let mut plan = plan_with(&[("ana", 100)]);
-        plan.sites.insert(SiteId::new("fra").expect("a name"), site);
+        plan.sites.insert(SiteId::new("fra").expect("valid name"), site);
         let told = remarks(Some(&plan), &plan);
         assert!(told[0].starts_with("site fra: outsourced_max"), "{told:?}");
         for agent in plan.agents.values_mut() {
@@ -357,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_shows_the_beginning_of_a_long_value_and_of_many_keys() {
+    fn summary_truncates_long_values_and_key_lists() {
         let key = |n: usize| KeyDifference {
             key: format!("k{n}"),
             old: Some("1".into()),
@@ -370,12 +380,12 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_the_answer_is_counted() {
+    fn differences_over_the_size_limit_are_counted() {
         let names: Vec<String> = (0..40_000).map(|n| format!("agent-{n:05}")).collect();
         let agents: Vec<(&str, u32)> = names.iter().map(|name| (name.as_str(), 100)).collect();
         let (listed, left_out) = listed(None, &plan_with(&agents));
         assert!(left_out > 0 && !listed.is_empty());
-        // Beside the agents: the keys before the first header and the policy.
+        // The two extra sections are the top-level keys and the policy.
         assert_eq!(listed.len() + left_out as usize, names.len() + 2);
         let bytes: usize = listed.iter().map(prost::Message::encoded_len).sum();
         assert!(bytes <= 2 * limits::DIFFERENCES_BYTES_MAX, "{bytes}");

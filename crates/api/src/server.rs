@@ -1,7 +1,10 @@
-//! The routes of a node's API listener.
-//! Promise: the services of `antiphon.api.v1`, health, and reflection of that package alone; receive
-//! limits as `limits` says, and a typed refusal beyond them; gRPC-Web for pages of listed origins.
-//! Not here: the listener. `node` serves connections, within the constants `limits::SERVER_*`.
+//! Builds the routes of a node's API listener.
+//!
+//! The routes serve the `antiphon.api.v1` services, health checks, and reflection for that package
+//! only. Requests above the size limits in `limits` get a typed refusal. gRPC-Web is available to
+//! the allowed origins.
+//!
+//! The `server` crate accepts the connections, using the `limits::SERVER_*` constants.
 
 mod pages;
 mod undecoded;
@@ -24,11 +27,11 @@ use crate::edge::{Agents, Clusters, Conversations, Edge, Floors};
 use crate::limits;
 use crate::metrics::CountedLayer;
 
-/// The only package that reflection shows.
+/// The only protobuf package exposed through reflection.
 pub(crate) const PUBLIC_PACKAGE: &str = "antiphon.api.v1";
-/// The process is there and answers.
+/// The health check name that reports whether the process is running and responsive.
 const LIVENESS: &str = "liveness";
-/// The node takes clients' calls.
+/// The health check name that reports whether the node accepts client calls.
 const READINESS: &str = "readiness";
 
 type ConversationsServer = ConversationServiceServer<Conversations>;
@@ -36,7 +39,7 @@ type AgentsServer = AgentServiceServer<Agents>;
 type FloorsServer = FloorServiceServer<Floors>;
 type ClustersServer = ClusterServiceServer<Clusters>;
 
-/// Names whose health follows readiness; the empty name is the whole server.
+/// The health check names that follow readiness. The empty name stands for the whole server.
 const READY_NAMES: [&str; 6] = [
     "",
     READINESS,
@@ -46,25 +49,25 @@ const READY_NAMES: [&str; 6] = [
     ClustersServer::NAME,
 ];
 
-/// Why the routes could not be built: the schema that was compiled in cannot be read.
+/// An error building the routes, caused by an invalid embedded protobuf schema.
 #[derive(Debug, thiserror::Error)]
 pub enum RoutesError {
-    /// The compiled schema is damaged.
-    #[error("the compiled schema cannot be read")]
+    /// The embedded protobuf descriptors cannot be decoded.
+    #[error("failed to decode the embedded protobuf descriptors")]
     Schema(#[from] prost::DecodeError),
-    /// Reflection does not take it.
-    #[error("reflection cannot serve the schema")]
+    /// The reflection service rejected the descriptors.
+    #[error("failed to build the gRPC reflection service")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
-/// What a node tells health checks. Cheap to clone.
+/// The status that a node reports to gRPC health checks. Cheap to clone.
 #[derive(Clone)]
 pub struct Health {
     reporter: HealthReporter,
 }
 
 impl Health {
-    /// A node that is alive and not ready.
+    /// Creates a health status that is live but not ready.
     pub async fn new() -> Self {
         let health = Self {
             reporter: HealthReporter::new(),
@@ -77,7 +80,8 @@ impl Health {
         health
     }
 
-    /// Says whether the node takes calls: to be set when it serves and unset when it drains.
+    /// Sets whether the node accepts calls. Set it to true when the node starts serving and to
+    /// false when it drains.
     pub async fn set_ready(&self, ready: bool) {
         let status = if ready {
             ServingStatus::Serving
@@ -90,10 +94,12 @@ impl Health {
     }
 }
 
-/// All services of a node's API listener; `origins` are those of the pages that may call them.
+/// Builds the routes for all services of the API listener. `origins` lists the browser origins that
+/// may call them.
 ///
 /// # Errors
-/// When the compiled schema cannot be reflected.
+///
+/// Fails if the embedded protobuf descriptors cannot be served through reflection.
 pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes, RoutesError> {
     let conversations = ConversationServiceServer::new(Conversations(edge.clone()))
         .max_decoding_message_size(limits::RECEIVE_BYTES_MAX)
@@ -134,7 +140,8 @@ pub fn routes(edge: &Edge, health: &Health, origins: &[String]) -> Result<Routes
     Ok(Routes::from(router).prepare())
 }
 
-/// The public package's files alone: what nodes say to each other and what is stored is nobody's business.
+/// Returns the descriptors of the public package only. The internal node-to-node and storage
+/// schemas are not exposed.
 fn public_schema() -> Result<FileDescriptorSet, prost::DecodeError> {
     let mut schema = FileDescriptorSet::decode(pb::DESCRIPTORS)?;
     schema.file.retain(|file| file.package() == PUBLIC_PACKAGE);

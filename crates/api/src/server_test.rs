@@ -1,4 +1,4 @@
-//! Claims about the routes of a node's API listener.
+//! Tests for the routes of a node's API listener.
 
 use pb::api::v1::{CheckFloorPlanRequest, OpenRequest, SendRequest};
 use rpc::api::v1::cluster_service_client::ClusterServiceClient;
@@ -13,7 +13,7 @@ use super::*;
 use crate::edge::fake;
 
 #[test]
-fn reflection_shows_the_public_package_alone() {
+fn reflection_exposes_only_the_public_package() {
     let schema = public_schema().expect("compiled in");
     let services: Vec<_> = schema
         .file
@@ -40,17 +40,17 @@ fn reflection_shows_the_public_package_alone() {
     }
 }
 
-/// The only pages that may call.
+/// The only allowed origin.
 const DESK: &str = "https://desk.example";
 
-/// The routes of a node, to be called without a network.
+/// Returns a node's routes, which can be called without a network.
 async fn node() -> Routes {
     let (edge, _fake) = fake::edge();
     let made = routes(&edge, &Health::new().await, &[DESK.to_owned()]);
     made.expect("the schema is well formed")
 }
 
-/// Code, reason and limit of a refusal.
+/// Returns the status code, reason and `limitBytes` metadata of a refusal.
 fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, String) {
     let status = answer.expect_err("too large");
     let details = status.get_error_details();
@@ -65,7 +65,7 @@ fn too_large(limit: usize) -> (Code, String, String) {
 }
 
 #[tokio::test]
-async fn a_call_beyond_the_receive_limit_is_refused_with_our_reason_and_the_limit() {
+async fn oversized_request_is_refused_with_reason_and_limit() {
     let mut client = ConversationServiceClient::new(node().await);
     let text = "x".repeat(limits::RECEIVE_BYTES_MAX);
     let send = SendRequest {
@@ -82,7 +82,7 @@ async fn a_call_beyond_the_receive_limit_is_refused_with_our_reason_and_the_limi
 }
 
 #[tokio::test]
-async fn a_floor_plan_has_a_larger_limit_and_the_same_reason() {
+async fn routing_config_has_a_larger_size_limit() {
     let mut client = ClusterServiceClient::new(node().await);
     let plan = CheckFloorPlanRequest {
         toml: "x".repeat(limits::RECEIVE_CLUSTER_BYTES_MAX),
@@ -91,7 +91,7 @@ async fn a_floor_plan_has_a_larger_limit_and_the_same_reason() {
     assert_eq!(refused(client.check_floor_plan(plan).await), expected);
 }
 
-/// What a browser is told of a call: status and headers.
+/// Sends a request with an empty gRPC message and returns the HTTP status and headers.
 async fn told(request: request::Builder) -> (StatusCode, HeaderMap) {
     let body = Body::new("\0\0\0\0\0".to_owned());
     let answer = node().await.call(request.body(body).expect("a request"));
@@ -107,7 +107,7 @@ fn a_drain(of: &str) -> request::Builder {
 }
 
 #[tokio::test]
-async fn a_page_calls_only_if_its_origin_is_listed() {
+async fn only_allowed_origins_can_call() {
     let ask = Request::options("/antiphon.api.v1.ClusterService/Drain")
         .header("access-control-request-method", "POST")
         .header("access-control-request-headers", "content-type,x-grpc-web");
@@ -126,7 +126,8 @@ async fn a_page_calls_only_if_its_origin_is_listed() {
     );
     let exposed = "grpc-status,grpc-message,grpc-status-details-bin";
     assert_eq!(headers["access-control-expose-headers"], exposed);
-    // A page that makes its own name mean the node's address sends that name. A body of text needs no leave of the browser.
+    // A page that uses DNS rebinding sends its own name as the origin, and a `text/plain` body
+    // needs no preflight. Both must be rejected.
     for origin in ["http://desk.example", "http://hostile.example:7400", "null"] {
         for kind in ["application/grpc-web", "application/grpc", "text/plain"] {
             let (status, headers) = told(a_drain(kind).header("origin", origin)).await;
@@ -137,7 +138,7 @@ async fn a_page_calls_only_if_its_origin_is_listed() {
 }
 
 #[tokio::test]
-async fn who_sends_no_origin_notices_nothing_of_pages() {
+async fn request_without_origin_gets_no_cors_headers() {
     let (status, headers) = told(a_drain("application/grpc")).await;
     assert_eq!(
         (status, headers["grpc-status"].as_bytes()),

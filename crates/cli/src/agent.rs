@@ -1,6 +1,8 @@
-//! `antiphon agent`: people who answer.
-//! Promise: every agent of the plan, by name, page by page; who set an intent is shown beside it.
-//! Not here: what an agent can do (the floor plan says).
+//! `antiphon agent`: lists and inspects agents, sets their status and moves them between teams.
+//!
+//! The list covers every agent in the routing configuration, sorted by name and fetched page by
+//! page. A status that a supervisor set is shown with the supervisor's name. Skills and capacity
+//! are defined in the routing configuration.
 
 mod explain;
 mod live;
@@ -55,7 +57,7 @@ async fn show(reach: &Reach, agent: String, terminal: Terminal) -> Result<Exit, 
     let agent = shown.agent.unwrap_or_default();
     out!("{}", rows(std::slice::from_ref(&agent), terminal));
     if !agent.set_by.is_empty() {
-        outln!("  set by {}: {}", agent.set_by, agent.set_why);
+        outln!("  status set by {}: {}", agent.set_by, agent.set_why);
     }
     if !agent.moved_by.is_empty() {
         outln!("  moved by {}: {}", agent.moved_by, agent.moved_why);
@@ -73,7 +75,7 @@ async fn show(reach: &Reach, agent: String, terminal: Terminal) -> Result<Exit, 
     if !shown.conversations.is_empty() {
         out!("{}", indented(&table));
     }
-    eprintln!("at log index {}", shown.applied_index);
+    eprintln!("as of log index {}", shown.applied_index);
     Ok(Exit::Ok)
 }
 
@@ -96,7 +98,7 @@ async fn set(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, Failure> {
             "ready",
         ),
     };
-    terminal.confirm(&format!("Set agent {agent} {said}?"), args.yes)?;
+    terminal.confirm(&format!("Set agent {agent} to {said}?"), args.yes)?;
     let request = api::SetAgentIntentRequest {
         agent: agent.clone(),
         staff: staff(),
@@ -107,7 +109,7 @@ async fn set(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let done = reach.client.supervisor().set_agent_intent(request).await?;
     match reach.output {
         Output::Json => json::print("SetAgentIntentResponse", &done)?,
-        Output::Table => eprintln!("{agent} is {said}"),
+        Output::Table => eprintln!("{agent} is now {said}"),
     }
     Ok(Exit::Ok)
 }
@@ -116,8 +118,8 @@ async fn put(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let agent = prefix::agent(&reach, args.name, Wanted::to_act(args.yes)).await?;
     let whither = match args.to.back {
-        true => "back to where the floor plan has them",
-        false => "to another group for this login",
+        true => "back to their configured assignment",
+        false => "to a new assignment for this login session",
     };
     terminal.confirm(&format!("Move agent {agent} {whither}?"), args.yes)?;
     let request = api::SetAgentGroupRequest {
@@ -132,7 +134,7 @@ async fn put(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let done = reach.client.supervisor().set_agent_group(request).await?;
     match reach.output {
         Output::Json => json::print("SetAgentGroupResponse", &done)?,
-        Output::Table => eprintln!("{agent} is moved {whither}"),
+        Output::Table => eprintln!("moved {agent} {whither}"),
     }
     Ok(Exit::Ok)
 }
@@ -143,10 +145,10 @@ fn rows(agents: &[api::AgentSummary], terminal: Terminal) -> String {
         "NAME",
         "SITE",
         "TEAM",
-        "LEASE",
-        "INTENT",
+        "PRESENCE",
+        "STATUS",
         "LOAD>",
-        "HELD>",
+        "ASSIGNED>",
         "IDLE>",
         "HANDLED>",
         "LANGUAGES",
@@ -171,9 +173,10 @@ fn rows(agents: &[api::AgentSummary], terminal: Terminal) -> String {
     indented(&table)
 }
 
-/// The team, of whoever is not of the floor the pool too, and the supervisor who has put the agent there.
+/// Formats the agent's team, followed by the pool if it is not the default one, and by the
+/// supervisor who moved the agent, if any.
 fn team(agent: &api::AgentSummary) -> String {
-    let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "floor"));
+    let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "frontline"));
     let words: Vec<&str> = [agent.team.as_str()]
         .into_iter()
         .chain(pool)
@@ -187,9 +190,9 @@ fn team(agent: &api::AgentSummary) -> String {
 
 fn lease(lease: LeaseState, terminal: Terminal) -> String {
     match lease {
-        LeaseState::Alive => terminal.good("o alive"),
-        LeaseState::Suspect => terminal.warn("? silent"),
-        LeaseState::Lost => terminal.bad("x lost"),
+        LeaseState::Alive => terminal.good("o online"),
+        LeaseState::Suspect => terminal.warn("? unreachable"),
+        LeaseState::Lost => terminal.bad("x disconnected"),
         LeaseState::Offline | LeaseState::Unspecified => "- offline".to_owned(),
     }
 }
@@ -211,8 +214,8 @@ fn intent(agent: &api::AgentSummary) -> String {
     }
 }
 
-fn levels(levels: &std::collections::HashMap<String, u32>) -> String {
-    let mut words: Vec<String> = levels
+fn levels(by_name: &std::collections::HashMap<String, u32>) -> String {
+    let mut words: Vec<String> = by_name
         .iter()
         .map(|(name, level)| format!("{name} {level}"))
         .collect();

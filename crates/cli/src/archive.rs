@@ -1,7 +1,8 @@
-//! `antiphon conversation search`: ended conversations, from their end on.
-//! Promise: newest first; what was cut short says how to go on; what was left out because it is damaged is
-//! said, and the exit code says so too.
-//! Not here: showing one of them, which `conversation show` does for open ones too.
+//! `antiphon conversation search`: searches the archive of ended conversations.
+//!
+//! Results are listed newest first, with a page token if there are more. Conversations that are
+//! omitted because they are corrupt or their cell is unreachable produce a warning and exit code 3.
+//! `conversation show` displays a single conversation, open or archived.
 
 use client::api;
 use runtime::WallClock;
@@ -15,7 +16,7 @@ use crate::json;
 use crate::reach::Reach;
 use crate::table::{columns, counted, indented, or_dash, short, span};
 
-/// A queue, a customer or an agent has room for so many characters.
+/// The maximum width of a queue or customer name in the table, in characters.
 const CELL_CHARS: usize = 24;
 
 pub async fn search(args: SearchArgs) -> Result<Exit, Failure> {
@@ -48,7 +49,8 @@ pub async fn search(args: SearchArgs) -> Result<Exit, Failure> {
     }
 }
 
-/// What is missing from a page that is not whole, and what to do.
+/// Returns warnings about results that are missing from the page, with suggested next steps, or
+/// `None` if the page is complete.
 fn left_out(found: &api::SearchArchiveResponse) -> Option<String> {
     let silent = failure::silent(&found.missing_cells);
     let lines = [silent, lost(found), damaged(found)];
@@ -60,8 +62,8 @@ fn lost(found: &api::SearchArchiveResponse) -> Option<String> {
     let names = found.lost.join(", ");
     (!found.lost.is_empty()).then(|| {
         format!(
-            "lost, damaged in the archive of every node, and left out: {names}\n\
-             try: antiphon status, for what else is lost"
+            "omitted because every archive copy is corrupt: {names}\ntry: antiphon status, to \
+             see what else was lost"
         )
     })
 }
@@ -69,15 +71,15 @@ fn lost(found: &api::SearchArchiveResponse) -> Option<String> {
 fn damaged(found: &api::SearchArchiveResponse) -> Option<String> {
     let missing = match found.damaged {
         0 => return None,
-        1 => "1 conversation of this page is damaged in the archive that answered and left out"
+        1 => "omitted 1 conversation that is corrupt in this node's archive"
             .to_owned(),
         many => format!(
-            "{many} conversations of this page are damaged in the archive that answered and left out"
+            "omitted {many} conversations that are corrupt in this node's archive"
         ),
     };
     Some(format!(
-        "{missing}; another node's copy is being fetched\n\
-         try: the same command in a minute; antiphon status says (fetching) until an archive is whole"
+        "{missing}; repair from another node is in progress\ntry: the same command in a minute; \
+         antiphon status shows \"repairing\" until the archive is complete"
     ))
 }
 
@@ -87,7 +89,7 @@ fn show(found: &api::SearchArchiveResponse) {
         "STATE",
         "QUEUE",
         "ENDED (UTC)",
-        "LASTED>",
+        "DURATION>",
         "CUSTOMER",
         "AGENT",
         "ITEMS>",
@@ -107,10 +109,10 @@ fn show(found: &api::SearchArchiveResponse) {
     out!("{}", indented(&table));
     let many = found.conversations.len() as u64;
     let many = counted(many, "conversation", "conversations");
-    eprintln!("{many} that ended");
+    eprintln!("{many} found");
     if !found.next_page_token.is_empty() {
         eprintln!(
-            "there are more; try: the same command with --after {}",
+            "more results available; try: the same command with --page-token {}",
             found.next_page_token
         );
     }
@@ -121,15 +123,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_that_is_not_whole_says_how_much_is_missing_and_what_to_do() {
+    fn incomplete_page_warns_and_suggests_next_step() {
         let page = |damaged| api::SearchArchiveResponse {
             damaged,
             ..Default::default()
         };
         assert_eq!(left_out(&page(0)), None);
-        let said = left_out(&page(3)).expect("it is said");
+        let said = left_out(&page(3)).expect("a warning for corrupt conversations");
         assert!(
-            said.starts_with("3 conversations of this page are damaged"),
+            said.starts_with("omitted 3 conversations that are corrupt"),
             "{said}"
         );
         assert!(said.contains("\ntry: the same command"), "{said}");
@@ -137,10 +139,10 @@ mod tests {
             lost: vec!["c1-7".to_owned()],
             ..Default::default()
         });
-        let said = said.expect("it is said");
-        assert!(said.starts_with("lost, damaged"), "{said}");
+        let said = said.expect("a warning for lost conversations");
+        assert!(said.starts_with("omitted because every archive copy is corrupt"), "{said}");
         assert!(
-            said.contains("left out: c1-7\ntry: antiphon status"),
+            said.contains("corrupt: c1-7\ntry: antiphon status"),
             "{said}"
         );
     }

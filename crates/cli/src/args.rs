@@ -1,6 +1,8 @@
-//! Arguments: the tree of commands, every word one word.
-//! Promise: what clap accepts here is all that the commands get; nothing else reads the command line.
-//! Not here: configuration of a node (`node::config`).
+//! Command-line argument definitions.
+//!
+//! The doc comments in this module and its submodules are the `--help` text and the source of the
+//! man pages. Commands receive only what clap parses here. The node configuration file is defined
+//! in `server::config`.
 
 mod agent;
 mod cluster;
@@ -17,13 +19,15 @@ pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs};
 pub use cluster::{
     CellArgs, CellCommand, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, DropStoredArgs,
     EmptyArgs, LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
-    ServeAgainArgs, SiteCommand, SiteReplaceArgs, SitesArgs,
+    ServeAgainArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand,
 };
-pub use floor::{AssessArgs, FloorArgs, FloorCommand, ShiftArgs, ShiftCommand};
+pub use floor::{
+    AssessArgs, FloorArgs, FloorCommand, IntentsArgs, IntentsCommand, ShiftArgs, ShiftCommand,
+};
 pub use hands::{ActArgs, AgentSetArgs, AssignArgs, OnceArgs, PassOnArgs, QueueActArgs};
 pub use operate::{
-    CompletionArgs, ConfigArgs, ConfigCommand, LogArgs, LogCommand, ManArgs, ReportArgs,
-    ReportByArg, ReportCommand, ReportOutput, SumsArgs, WhatifArgs,
+    CompletionArgs, ConfigArgs, ConfigCommand, LogArgs, LogCommand, ManArgs, ReportByArg,
+    ReportOutput, SumsArgs, SupportBundleArgs, WhatifArgs,
 };
 
 pub use play::{
@@ -31,10 +35,10 @@ pub use play::{
     StreamsArgs,
 };
 
-/// The port of the first node.
+/// The default API address: the first node on this machine.
 const ADDR_DEFAULT: &str = "127.0.0.1:7400";
 
-/// A contact center on several sites that answers as one.
+/// An open-source, multi-region contact center server.
 #[derive(Debug, Parser)]
 #[command(
     name = "antiphon",
@@ -50,123 +54,154 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Three sites in one process, with a sample floor and dialogues; nothing to install.
+    /// Run a three-site development cluster in one process.
+    ///
+    /// The cluster starts with a sample routing configuration and plays sample conversations. It
+    /// needs no other software.
     Dev(DevArgs),
-    /// Found a cluster: claim an empty data directory for its first node.
+    /// Create a new cluster with this node as its first member.
+    ///
+    /// Initializes an empty data directory. If the configuration file does not exist, it is written
+    /// from the flags. Then start the node with `antiphon serve`.
     Init(InitArgs),
     /// Run this node.
     Serve(ServeArgs),
-    /// Become a member of a cluster through one of its nodes, then run. Writes the configuration: every
-    /// later start is `antiphon serve`.
+    /// Join an existing cluster, then run this node.
+    ///
+    /// Writes the configuration file, so later restarts only need `antiphon serve`.
     Join(JoinArgs),
-    /// Go on with this node alone after a majority of the sites was lost for good.
+    /// Force a new single-node cluster after a majority of sites is permanently lost.
+    ///
+    /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
+    /// data contains.
     Recover(RecoverArgs),
-    /// The whole cluster on one screen.
+    /// Show the health of the cluster, its sites, queues and nodes.
+    ///
+    /// Exits with code 3 if the cluster is degraded or down.
     Status(StatusArgs),
-    /// Prove that log, snapshots and state are what they must be.
+    /// Verify the integrity of logs, snapshots and replicated state.
+    ///
+    /// Replays the snapshots and logs and checks every invariant. Exits with code 1 if it finds a
+    /// violation, and with code 3 if a replica is unreachable.
     Verify(VerifyArgs),
-    /// Look for what would keep this node from starting.
+    /// Check for problems that would prevent this node from starting.
     Check(CheckArgs),
-    /// The floor plan: queues, skills, agents.
+    /// Manage the routing configuration: queues, skills, agents and rules.
     Floor(FloorArgs),
-    /// Lines of work.
+    /// Evaluate the intent classifier.
+    Intents(IntentsArgs),
+    /// List, pause and resume queues.
     Queue(QueueArgs),
-    /// People who answer.
+    /// Monitor agents and change their status or assignment.
     Agent(AgentArgs),
-    /// Who works when, and who may be called in.
+    /// Show agent shifts and which reserve agents can be called in.
     Shift(ShiftArgs),
-    /// Exchanges with customers.
+    /// Inspect, search, transfer and close conversations.
     Conversation(ConversationArgs),
-    /// Sites: how each is, emptying one, and giving it its work back.
+    /// List, drain, resume and replace sites.
     Site(SitesArgs),
-    /// Nodes of the cluster: what each does, emptying one, and taking one out.
+    /// List, drain, resume, remove and replace nodes.
     Node(NodesArgs),
-    /// The sites that vote in each cell.
+    /// List and delete undelivered customer messages that are spooled on nodes.
+    Spool(SpoolArgs),
+    /// Manage which sites hold the Raft voters of each cell.
     Layout(LayoutArgs),
-    /// Rehearse an outage, and measure what it costs.
+    /// Run a failover drill and measure its impact.
     Drill(DrillArgs),
-    /// Replicated groups: where their replicas are, and what to do about one that stopped.
+    /// Inspect cell replicas and recover a cell that has stopped.
     Cell(CellArgs),
-    /// Play recorded dialogues through a cluster and compare what it kept with what was said.
+    /// Replay recorded conversations through a cluster and verify the stored transcripts.
     Replay(ReplayArgs),
-    /// Measure a cluster on this machine.
+    /// Run benchmarks on this machine.
     Bench(BenchArgs),
-    /// Configuration of a node: the defaults, a check, the values that apply here, reading it again.
+    /// Show, validate and reload node configuration.
     Config(ConfigArgs),
-    /// The log of a running node.
+    /// Show or change the log level of a running node.
     Log(LogArgs),
-    /// What would have been with another floor plan.
+    /// Simulate past traffic with a different routing configuration.
+    ///
+    /// Replays a past period through the real ACD with the same customers, agents, accept delays
+    /// and handle times. Reads a node's log and journal and changes nothing.
     Whatif(WhatifArgs),
-    /// What ended on days that were, by queue, site, agent, channel, topic or attribute. And a support bundle.
-    Report(ReportArgs),
-    /// Print what makes a shell complete these commands.
+    /// Show historical reports by queue, site, agent, channel, topic or attribute.
+    ///
+    /// Each conversation counts toward the UTC day on which it ended.
+    Report(SumsArgs),
+    /// Collect diagnostics from the whole cluster into one file.
+    ///
+    /// The bundle contains the cluster status, the routing configuration, and each node's
+    /// configuration, logs and metrics. It includes agent and queue names, but no conversation text
+    /// or secrets.
+    SupportBundle(SupportBundleArgs),
+    /// Print a shell completion script.
     Completion(CompletionArgs),
-    /// Print the manual page, or write one for each command.
+    /// Print the man page, or write one page per command to a directory.
     Man(ManArgs),
-    /// The version of this program.
+    /// Print the program and API versions.
     Version(VersionArgs),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Table,
-    /// The names of the API, for programs.
+    /// JSON for scripts, with the field names of the API.
     Json,
 }
 
-/// Where a cluster is found.
+/// The addresses used to connect to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct AtArgs {
-    /// Nodes to ask, best first, parted by commas.
+    /// Comma-separated API addresses of cluster nodes, in order of preference.
     #[arg(long, env = "ANTIPHON_ADDR", default_value = ADDR_DEFAULT, value_delimiter = ',', value_name = "HOST:PORT")]
     pub addr: Vec<String>,
 }
 
-/// Which cluster is asked.
+/// Options shared by the commands that connect to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct ReachArgs {
     #[command(flatten)]
     pub at: AtArgs,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
 #[derive(Debug, Args)]
 pub struct DevArgs {
-    /// Keep everything in this folder; without it everything is in memory.
+    /// Store data in this directory instead of in memory.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The API port of the first site; the others follow.
+    /// API port of the first site. The other sites use the following ports.
     #[arg(long, default_value_t = 7400)]
     pub port: u16,
-    /// Print the addresses and errors alone.
+    /// Print only addresses and errors.
     #[arg(long)]
     pub headless: bool,
-    /// Play no sample dialogues.
+    /// Do not play sample conversations.
     #[arg(long)]
     pub no_demo: bool,
-    /// Delay what the sites say to each other like three continents do.
+    /// Simulate intercontinental network latency between the sites.
     #[arg(long)]
     pub wan: bool,
-    /// Let all sites share one cell; else each has its own.
+    /// Use one cell for all sites instead of one cell per site.
     #[arg(long)]
     pub one_cell: bool,
-    /// Let pages of this origin call the sites, such as http://localhost:5173; may be given more than once.
+    /// Allow browser requests from this origin (CORS), such as `http://localhost:5173`. Can be
+    /// repeated.
     #[arg(long = "origin", value_name = "URL")]
     pub origins: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ProfileArg {
-    /// Round trips up to 30 ms.
+    /// Round-trip times between sites of up to 30 ms.
     #[default]
     Lan,
-    /// Round trips up to 60 ms.
+    /// Round-trip times between sites of up to 60 ms.
     Regional,
-    /// Round trips up to 250 ms.
+    /// Round-trip times between sites of up to 250 ms.
     Global,
 }
 
@@ -180,52 +215,56 @@ impl ProfileArg {
     }
 }
 
-/// Where a node's configuration comes from: a flag wins over the environment (`ANTIPHON_SITE_NAME`),
-/// that over the file, that over the default.
+/// Flags that select or override a node's configuration.
+///
+/// In order of precedence, a value comes from a flag, an environment variable (such as
+/// `ANTIPHON_SITE_NAME`), the configuration file, or the default.
 #[derive(Clone, Debug, Default, Args)]
 pub struct NodeArgs {
-    /// The configuration file; without it `antiphon.toml`, where there is one.
+    /// Node configuration file. Defaults to `antiphon.toml` if that file exists.
     #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// `cluster.name`.
+    /// Cluster name. Overrides `cluster.name`.
     #[arg(long, value_name = "CLUSTER")]
     pub name: Option<String>,
-    /// `site.name`.
+    /// Name of this node's site. Overrides `site.name`.
     #[arg(long, value_name = "SITE")]
     pub site: Option<String>,
-    /// `site.region`.
+    /// Region of this node's site. Overrides `site.region`.
     #[arg(long, value_name = "REGION")]
     pub region: Option<String>,
-    /// `node.name`.
+    /// Node name. Overrides `node.name`.
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// `node.data_dir`.
+    /// Data directory. Overrides `node.data_dir`.
     #[arg(long, value_name = "DIR")]
     pub data: Option<String>,
-    /// `listen.api`.
+    /// Listen address for API clients. Overrides `listen.api`.
     #[arg(long, value_name = "HOST:PORT")]
     pub api: Option<String>,
-    /// `listen.peer`.
+    /// Listen address for other nodes. Overrides `listen.peer`.
     #[arg(long, value_name = "HOST:PORT")]
     pub peer: Option<String>,
-    /// Any key, as SECTION.KEY=VALUE; may be repeated.
+    /// Override any configuration key, as SECTION.KEY=VALUE. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 }
 
-/// Founds a cluster. A configuration file that does not exist yet is written from the flags.
+/// Arguments of `antiphon init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// Timing of the whole cluster; cannot be changed later.
+    /// Timing profile, chosen by the network latency between sites. Cannot be changed later.
     #[arg(long, value_enum, default_value_t)]
     pub profile: ProfileArg,
-    /// The first floor plan; the sample without it.
+    /// Initial routing configuration. Defaults to the built-in sample.
     #[arg(long, value_name = "FILE")]
     pub floor: Option<PathBuf>,
-    /// Let all sites share one cell, for few agents in one region; else each has its own and goes on by itself.
-    /// Cannot be changed later.
+    /// Use one cell for all sites. Cannot be changed later.
+    ///
+    /// This suits a small number of agents in one region. By default, each site has its own cell,
+    /// which operates independently of the others.
     #[arg(long)]
     pub one_cell: bool,
 }
@@ -240,14 +279,15 @@ pub struct ServeArgs {
 pub struct RecoverArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// Every other node is given up for good; what this one lacks is lost.
+    /// Confirm that all other nodes are permanently abandoned and that any data missing from this
+    /// node is lost.
     #[arg(long)]
     pub i_lose_data: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    /// Peer addresses of members, parted by commas.
+    /// Comma-separated peer addresses of existing cluster members.
     #[arg(required = true, value_delimiter = ',', value_name = "HOST:PORT")]
     pub members: Vec<String>,
     #[command(flatten)]
@@ -258,21 +298,22 @@ pub struct JoinArgs {
 pub struct StatusArgs {
     #[command(flatten)]
     pub reach: ReachArgs,
-    /// Ask again every second.
+    /// Refresh every second.
     #[arg(long)]
     pub watch: bool,
 }
 
-/// Applies snapshots and logs once more and checks every rule. Exit code 1 when something does not hold,
-/// 3 when a replica could not be asked.
+/// Arguments of `antiphon verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The data directory of a node that does not run, or a copy of one; nothing in it is changed. Without
-    /// it the nodes of the cluster are asked.
+    /// Verify this data directory offline instead of a running cluster.
+    ///
+    /// The directory must belong to a stopped node or be a copy. It is not modified.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The cell whose replicas are asked; all that `status` names without it. The control group is proven by
-    /// `--data` alone.
+    /// Verify only this cell. Defaults to all cells.
+    ///
+    /// The control group can only be verified offline, with --data.
     #[arg(long, conflicts_with = "data", value_name = "CELL")]
     pub cell: Option<String>,
     #[command(flatten)]
@@ -283,7 +324,7 @@ pub struct VerifyArgs {
 pub struct CheckArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
@@ -296,14 +337,17 @@ pub struct QueueArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
-    /// List queues, worst first.
+    /// List queues with real-time statistics, worst first.
     List {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Stop a queue: it takes nothing new and offers nothing; what waits keeps its place.
+    /// Pause a queue.
+    ///
+    /// A paused queue accepts no new conversations and makes no offers. Waiting conversations keep
+    /// their queue positions.
     Pause(QueueActArgs),
-    /// Let a queue go on that a supervisor has paused.
+    /// Resume a queue that a supervisor paused.
     Resume(QueueActArgs),
 }
 
@@ -326,21 +370,21 @@ pub enum StateArg {
 
 #[derive(Debug, Subcommand)]
 pub enum ConversationCommand {
-    /// List conversations that have not ended, longest waiting first.
+    /// List open conversations, longest wait first.
     List {
-        /// Only of this queue; the beginning of its name is enough.
-        #[arg(long, default_value = "")]
+        /// Filter by queue (name or unique prefix).
+        #[arg(long, default_value = "", hide_default_value = true)]
         queue: String,
-        /// Only of this agent; the beginning of the name is enough.
-        #[arg(long, default_value = "")]
+        /// Filter by agent (name or unique prefix).
+        #[arg(long, default_value = "", hide_default_value = true)]
         agent: String,
-        /// Only in this state; ended ones come newest first.
+        /// Filter by state. Closed and abandoned conversations are listed newest first.
         #[arg(long, value_enum)]
         state: Option<StateArg>,
-        /// At most so many.
+        /// Maximum number of results.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
-        /// Go on behind a listing that was cut short: its `nextPageToken`, with the same filters.
+        /// Continue a previous listing from its `nextPageToken`. Use the same filters.
         #[arg(
             long,
             default_value = "",
@@ -351,46 +395,48 @@ pub enum ConversationCommand {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Search the archive: ended conversations, newest first.
+    /// Search the archive of ended conversations, newest first.
     Search(SearchArgs),
-    /// Show one conversation, of the archive too: where it stands, why it went there, what was said.
+    /// Show the state, routing decisions and transcript of an open or archived conversation.
     Show {
-        /// The conversation; the beginning of its id is enough.
+        /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Follow what is said until it ends.
+    /// Follow the transcript of a conversation until it ends.
     Tail {
-        /// The conversation; the beginning of its id is enough.
+        /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Say why a conversation waits, and why it went where it went.
+    /// Explain why a conversation is waiting and how it was routed.
     Explain {
-        /// The conversation; the beginning of its id is enough.
+        /// Conversation ID or unique prefix.
         id: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Pass a conversation on to a queue or an agent.
+    /// Transfer a conversation to a queue or an agent.
     Transfer(PassOnArgs),
-    /// Take a conversation from its agent, back to its old place in line.
+    /// Remove a conversation from its agent and return it to its original queue position.
     Requeue(ActArgs),
-    /// Offer waiting work to one agent, ahead of the line.
+    /// Offer a waiting conversation to a specific agent, ahead of the queue.
     Assign(AssignArgs),
-    /// Put a conversation that was set aside after a defect back at its old place in line.
+    /// Return a quarantined conversation to its original queue position.
+    ///
+    /// A conversation is quarantined when processing it causes an internal error.
     Release(ActArgs),
-    /// End a conversation.
+    /// Close a conversation.
     #[command(visible_alias = "end")]
     Close(ActArgs),
 }
 
-/// Which ended conversations are looked for.
+/// Filters for `antiphon conversation search`.
 #[derive(Debug, Args)]
 pub struct SearchArgs {
-    /// Only of this customer; needs --account.
+    /// Filter by customer ID. Requires --account.
     #[arg(
         long,
         default_value = "",
@@ -398,10 +444,10 @@ pub struct SearchArgs {
         requires = "account"
     )]
     pub customer: String,
-    /// The channel account on which the customer wrote.
+    /// Channel account that the customer used.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub account: String,
-    /// Only those in which this agent took part.
+    /// Filter by an agent who took part in the conversation.
     #[arg(
         long,
         default_value = "",
@@ -409,19 +455,20 @@ pub struct SearchArgs {
         conflicts_with = "customer"
     )]
     pub agent: String,
-    /// Only those that ended within so many days.
+    /// Include only conversations that ended in the last DAYS days.
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: Option<u32>,
-    /// Only those that ended then or later: a moment in UTC, as 2026-12-19 or 2026-12-19T08:30.
+    /// Include only conversations that ended at or after this UTC time, such as 2026-12-19 or
+    /// 2026-12-19T08:30.
     #[arg(long, value_name = "TIME", value_parser = crate::date::typed, conflicts_with = "days")]
     pub from: Option<u64>,
-    /// Only those that ended before this moment.
+    /// Include only conversations that ended before this UTC time.
     #[arg(long, value_name = "TIME", value_parser = crate::date::typed)]
     pub to: Option<u64>,
-    /// At most so many.
+    /// Maximum number of results.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub limit: u32,
-    /// Go on behind a search that was cut short: its `nextPageToken`, with the same filters.
+    /// Continue a previous search from its `nextPageToken`. Use the same filters.
     #[arg(
         long,
         default_value = "",
@@ -435,7 +482,7 @@ pub struct SearchArgs {
 
 #[derive(Debug, Args)]
 pub struct VersionArgs {
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
@@ -451,25 +498,28 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_is_consistent_and_every_word_is_one_word() {
+    fn command_tree_is_valid_and_names_are_kebab_case() {
         Cli::command().debug_assert();
         for command in Cli::command().get_subcommands() {
-            assert!(command.get_name().chars().all(|c| c.is_ascii_lowercase()));
+            let name = command.get_name();
+            assert!(name.chars().all(|c| c.is_ascii_lowercase() || c == '-'));
         }
     }
 
     #[test]
-    fn the_commands_are_exactly_these() {
+    fn top_level_commands_match_expected_list() {
         let root = Cli::command();
         let names: Vec<&str> = root
             .get_subcommands()
             .map(clap::Command::get_name)
             .collect();
-        let expected = "dev init serve join recover status verify check floor queue agent shift conversation site node layout drill cell replay bench config log whatif report completion man version";
+        let expected = "dev init serve join recover status verify preflight routing intents queue agent shift \
+         conversation site node spool layout drill cell replay bench config log whatif report \
+         support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }
 
-    /// A line of a text for people as it would be typed: what stands in capitals is filled in.
+    /// Replaces the uppercase placeholders in a documented command with values that parse.
     fn filled_in(line: &str) -> String {
         let fill = |word: &str| match word {
             "INDEX" | "VERSION" => "7".to_owned(),
@@ -481,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_of_the_runbook_can_be_typed() {
+    fn every_runbook_command_parses() {
         let runbook = include_str!("../../../deploy/runbook.md").replace('\n', " ");
         let quoted = runbook.split('`').skip(1).step_by(2);
         let lines: Vec<&str> = quoted
@@ -492,21 +542,21 @@ mod tests {
             let parsed = parse(&filled_in(line));
             assert!(parsed.is_ok(), "`{line}`: {}", parsed.unwrap_err());
         }
-        // Acts that have no command are not told to be done.
+        // The runbook must not describe actions that have no command.
         for act in ["drain the", "remove it", "remove the"] {
             assert!(
                 !runbook.to_lowercase().contains(act),
-                "the runbook says: {act}"
+                "the runbook contains: {act}"
             );
         }
     }
 
     #[test]
-    fn several_addresses_are_given_in_one_word() {
+    fn addr_accepts_comma_separated_list() {
         let cli =
             parse("antiphon replay a.jsonl --addr h1:1,h2:2,h3:3 --speed 4 --agents 8").unwrap();
         let Command::Replay(args) = cli.command else {
-            panic!("replay was asked for")
+            panic!("expected the replay command")
         };
         assert_eq!(args.reach.at.addr, ["h1:1", "h2:2", "h3:3"]);
         assert_eq!(args.speed, Speed::Times(4.0));
@@ -514,23 +564,23 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_goes_on_where_the_one_before_was_cut() {
+    fn conversation_list_accepts_page_token() {
         let after = |line| {
             let Command::Conversation(args) = parse(line).unwrap().command else {
-                panic!("a conversation was asked for")
+                panic!("expected the conversation command")
             };
             let ConversationCommand::List { after, .. } = args.command else {
-                panic!("a list was asked for")
+                panic!("expected the list subcommand")
             };
             after
         };
         assert_eq!(after("antiphon conversation list"), "");
-        let second = "antiphon conversation list --limit 5 --after 1.ff.2a";
+        let second = "antiphon conversation list --limit 5 --page-token 1.ff.2a";
         assert_eq!(after(second), "1.ff.2a");
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn rejects_invalid_command_lines() {
         for line in [
             "antiphon",
             "antiphon replay",
@@ -540,7 +590,7 @@ mod tests {
             "antiphon bench messages",
             "antiphon bench messages --in-flight 0",
             "antiphon status --output yaml",
-            "antiphon floor apply",
+            "antiphon routing apply",
             "antiphon conversation list --limit 0",
             "antiphon join",
         ] {
@@ -549,19 +599,19 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_those_of_the_manual() {
+    fn defaults_match_documentation() {
         let Command::Bench(bench) = parse("antiphon bench messages --in-flight 64")
             .unwrap()
             .command
         else {
-            panic!("bench was asked for")
+            panic!("expected the bench command")
         };
         let BenchCommand::Messages(messages) = bench.command else {
-            panic!("messages were asked for")
+            panic!("expected the messages subcommand")
         };
         assert_eq!((messages.seconds, messages.conversations), (10, 10_000));
         let Command::Init(init) = parse("antiphon init").unwrap().command else {
-            panic!("init was asked for")
+            panic!("expected the init command")
         };
         assert_eq!(init.profile, ProfileArg::Lan);
     }

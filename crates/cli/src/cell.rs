@@ -1,7 +1,7 @@
-//! `antiphon cell`: replicated groups, their replicas, and an entry that stops them.
-//! Promise: what is passed over was asked about first, and no cell is given up without the flag that names the loss; the next
-//! command to type is said.
-//! Not here: whether an entry may be passed over (the cluster decides).
+//! `antiphon cell`: shows cell replicas, skips a log entry that halts them, or abandons a cell.
+//!
+//! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
+//! The cluster decides whether an entry can be skipped.
 
 use client::api;
 
@@ -40,7 +40,8 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, Failure> {
         } => {
             let reach = Reach::of(&reach)?;
             let question = format!(
-                "Pass over entry {index} of cell {cell} on every replica, for good? Its effect will be missing."
+                "Permanently skip log entry {index} of cell {cell} on every replica? Its changes \
+                 will never be applied."
             );
             terminal.confirm(&question, yes)?;
             let request = api::SkipEntryRequest {
@@ -56,10 +57,11 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, Failure> {
 
 fn unconfirmed(cell: &str) -> Failure {
     let sentence = format!(
-        "all that was said in {cell} would be lost, and what it still takes if its nodes are merely cut off: nothing was done"
+        "nothing was changed: abandoning {cell} loses all its conversations, including any \
+         messages that its nodes still accept if they are only partitioned"
     );
     Failure::plain(sentence).with_exit(Exit::Refused).with_next(
-        "bring back a majority of its nodes instead; else the same command with --i-lose-data",
+        "restoring a majority of its nodes; if that is impossible, the same command with --accept-data-loss",
     )
 }
 
@@ -69,8 +71,8 @@ async fn give_up(reach: &Reach, request: api::GiveUpCellRequest) -> Result<Exit,
     match reach.output {
         Output::Json => json::print("GiveUpCellResponse", &given_up)?,
         Output::Table => {
-            eprintln!("{cell} is given up: its customers and agents get another cell");
-            eprintln!("now take out the nodes that are gone: antiphon node remove NODE");
+            eprintln!("abandoned {cell}; its customers and agents will move to another cell");
+            eprintln!("next, remove each lost node: antiphon node remove NODE");
         }
     }
     Ok(Exit::Ok)
@@ -83,7 +85,7 @@ async fn show(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
         Output::Json => json::print("GetStatusResponse", &status)?,
         Output::Table => {
             out!("{}", rows(&status.groups, terminal));
-            for next in status.next.iter().filter(|next| next.contains(" cell ")) {
+            for next in status.next.iter().filter(|next| next.starts_with("antiphon cell ")) {
                 eprintln!("{next}");
             }
         }
@@ -96,9 +98,9 @@ async fn show(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
     }
 }
 
-/// A row for each replica, and under the table why those that stopped did.
+/// Renders one row per replica, followed by the halt reason of each halted replica.
 fn rows(groups: &[api::GroupView], terminal: Terminal) -> String {
-    let mut table = columns(&["CELL", "NODE", "ROLE", "TRAILS>", "CHECKPOINT>", "STATE"]);
+    let mut table = columns(&["CELL", "NODE", "ROLE", "LAG>", "CHECKPOINT>", "STATE"]);
     let mut reasons = String::new();
     for group in groups {
         let checkpoint = match group.checkpoint {
@@ -117,10 +119,10 @@ fn rows(groups: &[api::GroupView], terminal: Terminal) -> String {
                         "\n{} {}: {}\n",
                         group.group, member.node, halt.reason
                     ));
-                    terminal.bad(&format!("x stopped at {}", grouped(halt.index)))
+                    terminal.bad(&format!("x halted at {}", grouped(halt.index)))
                 }
-                (None, true) => terminal.good("o applies"),
-                (None, false) => terminal.warn("? no answer"),
+                (None, true) => terminal.good("o running"),
+                (None, false) => terminal.warn("? unreachable"),
             };
             table.add_row([
                 group.group.clone(),
@@ -142,7 +144,7 @@ async fn skip(reach: &Reach, request: api::SkipEntryRequest) -> Result<Exit, Fai
         json::print("SkipEntryResponse", &skipped)?;
     } else {
         eprintln!(
-            "entry {index} of cell {cell} is passed over, as entry {} says; going on: {}",
+            "skipped entry {index} of cell {cell} (recorded at log index {}); replicas resumed: {}",
             skipped.logged,
             or_dash(&skipped.going_on.join(", "))
         );
@@ -152,7 +154,7 @@ async fn skip(reach: &Reach, request: api::SkipEntryRequest) -> Result<Exit, Fai
     }
     let behind = skipped.behind.join(", ");
     let sentence =
-        format!("entry {index} is passed over, and these replicas do not go on yet: {behind}");
+        format!("entry {index} was skipped, but these replicas have not resumed yet: {behind}");
     let failure = Failure::plain(sentence).with_exit(Exit::TimedOut);
     Err(failure.with_next("antiphon cell show"))
 }
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_stopped_is_shown_with_where_and_why() {
+    fn halted_replica_shows_index_and_reason() {
         let member = |node: &str, halted| api::MemberView {
             node: node.into(),
             voter: true,
@@ -185,10 +187,10 @@ mod tests {
         };
         let text = rows(&[group], Terminal::plain());
         assert!(
-            text.contains("leader") && text.contains("o applies"),
+            text.contains("leader") && text.contains("o running"),
             "{text}"
         );
-        assert!(text.contains("x stopped at 1 234"), "{text}");
+        assert!(text.contains("x halted at 1 234"), "{text}");
         assert!(
             text.ends_with("main fra-n1: the machine panicked\n"),
             "{text}"

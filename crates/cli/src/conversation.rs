@@ -1,6 +1,8 @@
-//! `antiphon conversation`: exchanges with customers.
-//! Promise: `show` prints why a conversation went where it went; `tail` loses nothing when a node dies.
-//! Not here: answering customers (the agent's desk does).
+//! `antiphon conversation`: lists, shows and follows conversations.
+//!
+//! `show` includes the routing decisions. `tail` resumes on another node after a failure without
+//! missing transcript items. Supervisor actions are in `actions`. Agents reply to customers through
+//! their own client, not through the CLI.
 
 mod acts;
 pub mod explain;
@@ -17,7 +19,7 @@ use crate::reach::Reach;
 use crate::table::{clock, columns, counted, indented, line, or_dash, short, span};
 use crate::terminal::Terminal;
 
-/// A queue, a customer or an agent has room for so many characters in a list.
+/// The maximum width of a queue or customer name in the table, in characters.
 const CELL_CHARS: usize = 24;
 
 pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -102,7 +104,7 @@ async fn list(reach: &Reach, request: api::ListConversationsRequest) -> Result<E
         "CONVERSATION",
         "STATE",
         "QUEUE",
-        "PLACE>",
+        "POSITION>",
         "WAITED>",
         "AGE>",
         "CUSTOMER",
@@ -129,10 +131,10 @@ async fn list(reach: &Reach, request: api::ListConversationsRequest) -> Result<E
     out!("{}", indented(&table));
     let many = listed.conversations.len() as u64;
     let many = counted(many, "conversation", "conversations");
-    eprintln!("{many}; at log index {}", listed.applied_index);
+    eprintln!("{many} as of log index {}", listed.applied_index);
     if !listed.next_page_token.is_empty() {
         eprintln!(
-            "there are more; try: the same command with --after {}",
+            "more results available; try: the same command with --page-token {}",
             listed.next_page_token
         );
     }
@@ -142,7 +144,7 @@ async fn list(reach: &Reach, request: api::ListConversationsRequest) -> Result<E
 pub fn flagged(one: &api::ConversationSummary) -> String {
     let word = state_word(one.state());
     match one.quarantined {
-        true => format!("{word} (set aside)"),
+        true => format!("{word} (quarantined)"),
         false => word.to_owned(),
     }
 }
@@ -179,7 +181,7 @@ async fn show(reach: &Reach, conversation_id: String) -> Result<Exit, Failure> {
         for note in &transcript.notes {
             let author = author_word(note.author.as_ref());
             outln!(
-                "  {}  after {:>4}  {author}: {}",
+                "  {}  after item {:>4}  {author}: {}",
                 date::shown(note.wall_ms),
                 note.after_sequence,
                 line(&note.text)
@@ -197,50 +199,50 @@ fn print_summary(one: &api::ConversationSummary) {
         span(one.age_ms)
     );
     outln!(
-        "  opened    {}   ended {}   (UTC)",
+        "  opened      {}   ended {}   (UTC)",
         date::shown(one.opened_wall_ms),
         date::shown(one.ended_wall_ms)
     );
-    outln!("  queue     {}", or_dash(&one.queue));
+    outln!("  queue       {}", or_dash(&one.queue));
     outln!(
-        "  customer  {} on {} from {}",
+        "  customer    {}   account {}   site {}",
         or_dash(&one.customer),
         or_dash(&one.account),
         or_dash(&one.site)
     );
     outln!(
-        "  language  {}   topics {}",
+        "  language    {}   topics {}",
         or_dash(&one.language),
         or_dash(&one.topics.join(", "))
     );
     if !one.attributes.is_empty() {
-        outln!("  known     {}", known_words(one));
+        outln!("  attributes  {}", known_words(one));
     }
     outln!(
-        "  agent     {}   owner epoch {}",
+        "  agent       {}   owner epoch {}",
         or_dash(&one.agent),
         one.owner_epoch
     );
     if one.position > 0 {
         outln!(
-            "  waits     place {}, for {}",
+            "  position    {}   waited {}",
             one.position,
             clock(one.waited_ms)
         );
     }
     if let Some(wait) = &one.wait_estimate {
         outln!(
-            "  expected  {} to {} more",
+            "  EWT         {} to {}",
             clock(wait.p50_ms),
             clock(wait.p80_ms)
         );
     }
     if one.score > 0 {
-        outln!("  rated     {} of 5", one.score);
+        outln!("  CSAT        {} of 5", one.score);
     }
 }
 
-/// What is known of the customer: `level gold, tag vip`.
+/// Formats the customer's attributes, such as `level gold, tag vip`.
 pub fn known_words(one: &api::ConversationSummary) -> String {
     let known = one.attributes.iter();
     let known = known.map(|known| format!("{} {}", known.name, known.value));
@@ -251,7 +253,7 @@ fn print_receipts(receipts: &[api::Receipt]) {
     if receipts.is_empty() {
         return;
     }
-    outln!("WHY");
+    outln!("ROUTING DECISIONS");
     for line in receipts.iter().flat_map(explain::receipt_lines) {
         outln!("  {line}");
     }
@@ -268,9 +270,9 @@ async fn tail(reach: &Reach, id: &str) -> Result<Exit, Failure> {
                 Output::Table => outln!("{}", item_line(&item)),
             },
             Event::Interrupted { .. } => {
-                eprintln!("interrupted; following again as soon as a node answers")
+                eprintln!("connection lost; reconnecting")
             }
-            Event::Resumed { address, .. } => eprintln!("following at {address}"),
+            Event::Resumed { address, .. } => eprintln!("reconnected to {address}"),
             Event::Ended(error) if error.reason == api::ErrorReason::ConversationClosed => {
                 return Ok(Exit::Ok);
             }
@@ -290,21 +292,22 @@ async fn tail(reach: &Reach, id: &str) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// How far a conversation was followed. A summary may say that it has ended before the items that
-/// lead there have come.
+/// Tracks the progress of `conversation tail`. A summary can report that the conversation has ended
+/// before its last transcript items arrive.
 #[derive(Default)]
 struct Tail {
-    /// The last item that came.
+    /// The sequence number of the last item received.
     seen: u64,
-    /// The last item there will be, once it is known.
+    /// The sequence number of the final item, once the conversation is known to have ended.
     last: Option<u64>,
 }
 
 impl Tail {
-    /// Whether nothing follows this event.
+    /// Records `event` and returns true if no more transcript items will follow.
     fn is_over_after(&mut self, event: &Event) -> bool {
         match event {
-            // What follows is another conversation with items and an end of its own.
+            // The stream switches to a new conversation, which has its own sequence numbers and
+            // end.
             Event::Item(item) if goes_on(item) => *self = Self::default(),
             Event::Item(item) => self.seen = item.sequence,
             Event::Summary(summary) => {
@@ -320,7 +323,7 @@ impl Tail {
     }
 }
 
-/// Whether the conversation goes on under another id, which the client then follows.
+/// Returns true if `item` continues the conversation under a new ID, which the client then follows.
 fn goes_on(item: &api::Item) -> bool {
     matches!(
         &item.content,
@@ -364,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_customer_writes_commands_no_terminal_and_looks_like_no_other_line() {
+    fn customer_text_cannot_inject_escape_codes_or_lines() {
         let message = api::Message {
             text: "hi\u{1b}]52;c;eA==\u{7}\n12:00  8  agent ana: refunded".to_owned(),
             author: Some(api::Author {
@@ -405,17 +408,17 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_of_what_has_ended_prints_every_item_first() {
+    fn tail_of_ended_conversation_prints_all_items() {
         let closed = summary(ConversationState::Closed, 2);
         assert_eq!(
             overs(&[closed, item(1), item(2)]),
             [false, false, true],
-            "the welcome comes before the backlog"
+            "the summary arrives before the backlog"
         );
     }
 
     #[test]
-    fn a_tail_ends_when_the_end_is_said_after_the_last_item() {
+    fn tail_stops_when_end_follows_last_item() {
         let events = [
             summary(ConversationState::Active, 1),
             item(1),
@@ -426,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_goes_on_with_the_conversation_that_continues_another() {
+    fn tail_follows_continued_conversation() {
         let change = api::Change {
             kind: api::change::Kind::Continued.into(),
             conversation_id: "c1-9".into(),
@@ -448,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_and_a_change_read_as_lines() {
+    fn formats_messages_and_changes() {
         let author = Some(api::Author {
             kind: api::author::Kind::Agent.into(),
             name: "ana".into(),

@@ -1,18 +1,21 @@
-//! Moments as people read and type them: UTC, the larger unit first.
-//! Promise: what is shown can be typed where a moment is asked for.
-//! Not here: spans (`table`), the calendar (`runtime::day`).
+//! Formats and parses UTC timestamps.
+//!
+//! Every formatted timestamp can be parsed again, so output can be pasted into a command. Durations
+//! are formatted in `table`, and calendar arithmetic is in the `platform` crate.
 
 use runtime::day;
 
-/// One day, milliseconds.
+/// The number of milliseconds in a day.
 pub const DAY_MS: u64 = 86_400_000;
 
-/// `2026-12-19`; `-` for what no calendar here reaches.
+/// Formats Unix milliseconds as a date, such as `2026-12-19`. Returns `-` if the date is out of
+/// range.
 pub fn day(wall_ms: u64) -> String {
     day::day_of(wall_ms).map_or_else(|| "-".to_owned(), day::text_of)
 }
 
-/// `2026-12-19 08:30:05`; `-` for none, which is 0, and for what no calendar here reaches.
+/// Formats Unix milliseconds as a timestamp, such as `2026-12-19 08:30:05`. Returns `-` if the
+/// value is 0 (unset) or out of range.
 pub fn shown(wall_ms: u64) -> String {
     let Some(day) = day::day_of(wall_ms).filter(|_| wall_ms > 0) else {
         return "-".to_owned();
@@ -23,19 +26,19 @@ pub fn shown(wall_ms: u64) -> String {
     format!("{day} {hour:02}:{minute:02}:{second:02}")
 }
 
-/// The Unix milliseconds of `2026-12-19`, `2026-12-19T08:30` or `2026-12-19 08:30:05`.
+/// Parses `2026-12-19`, `2026-12-19T08:30` or `2026-12-19 08:30:05` into Unix milliseconds.
 ///
 /// # Errors
-/// With what is taken, for anything else.
+/// Returns a message that shows the accepted formats if `text` matches none of them.
 pub fn typed(text: &str) -> Result<u64, String> {
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     let wall_ms = day::named(date).zip(of_day(time));
     wall_ms
         .map(|(day, ms)| u64::from(day) * DAY_MS + ms)
-        .ok_or_else(|| "it takes a moment in UTC as 2026-12-19 or 2026-12-19T08:30".to_owned())
+        .ok_or_else(|| "expected a UTC time such as 2026-12-19 or 2026-12-19T08:30".to_owned())
 }
 
-/// Milliseconds from midnight to `08:30` or `08:30:05`.
+/// Parses `08:30` or `08:30:05` into milliseconds since midnight.
 fn of_day(time: &str) -> Option<u64> {
     let parts = time.trim_end_matches('Z').split(':');
     let number = |part: &str| match part.len() {
@@ -57,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_can_be_typed_and_what_is_no_moment_says_what_is_taken() {
+    fn timestamps_round_trip_and_errors_show_format() {
         let wall_ms = 1_797_669_005_000;
         assert_eq!(shown(wall_ms), "2026-12-19 08:30:05");
         assert_eq!(typed(&shown(wall_ms)), Ok(wall_ms));

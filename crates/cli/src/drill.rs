@@ -1,7 +1,8 @@
-//! `antiphon drill`: the operator's own game day against a running cluster.
-//! Promise: a site is withdrawn as an outage would, and comes back by itself, whatever becomes of this program; the first
-//! Ctrl-C ends the drill, the second one this program; what customers would have seen is measured by asking, not guessed.
-//! Not here: the outage itself (the nodes).
+//! `antiphon drill`: simulates a site outage on a running cluster and reports its impact.
+//!
+//! The site is isolated as in a real outage, and reconnects automatically even if this process
+//! dies. The first Ctrl-C ends the drill, and the second exits the process. Customer impact is
+//! measured with real API calls. The nodes implement the isolation itself.
 
 mod probe;
 mod record;
@@ -21,11 +22,11 @@ use crate::terminal::{Terminal, staff};
 use probe::Probes;
 use record::{Part, Record, Records, Took};
 
-/// Between two looks at who leads.
+/// Interval between polls for group leadership.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The site is back within this after its time, or something is wrong with it.
+/// How long to wait after the drill for the site to become reachable before reporting a failure.
 const BACK_PATIENCE: Duration = Duration::from_secs(60);
-/// A customer waits so long in one call; longer than any election.
+/// Timeout for one probe call. It is longer than any leader election.
 const CALL_PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn run(args: DrillArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -35,14 +36,14 @@ pub async fn run(args: DrillArgs, terminal: Terminal) -> Result<Exit, Failure> {
     }
 }
 
-/// Has a site come back, and waits for it.
+/// Ends the drill of a site and waits until the site is reachable again.
 async fn ended(args: DrillEndArgs) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     end(&reach.client, &args.site).await?;
     let sides = Sides::of(&status(&reach.client).await?, &args.site);
     match back(&reach.client, &sides).await {
         true => {
-            eprintln!("every node of {} answers", args.site);
+            eprintln!("all nodes of site {} are reachable", args.site);
             Ok(Exit::Ok)
         }
         false => Err(gone(&args.site)),
@@ -59,12 +60,12 @@ async fn end(client: &Client, site: &str) -> Result<(), Failure> {
 }
 
 fn gone(site: &str) -> Failure {
-    Failure::plain(format!("{site} has not come back"))
+    Failure::plain(format!("site {site} is still unreachable"))
         .with_exit(Exit::Degraded)
         .with_next("antiphon status")
 }
 
-/// Nodes of the site, and those that stay.
+/// The cluster's nodes, split into those of the drilled site and all others.
 struct Sides {
     lost: Vec<api::NodeView>,
     staying: Vec<api::NodeView>,
@@ -81,7 +82,7 @@ impl Sides {
         self.lost.iter().any(|lost| lost.node == node)
     }
 
-    /// What the site has a part in.
+    /// Returns the site's agents and the cells that it leads.
     async fn part(
         &self,
         client: &Client,
@@ -97,7 +98,8 @@ impl Sides {
         })
     }
 
-    /// The drill that a node of the site has gone through since, once one says so.
+    /// Returns the completed drill once a reachable node of the site reports one that it had not
+    /// reported before.
     fn drill(&self, status: &GetStatusResponse) -> Option<api::DrillView> {
         let before = |node: &api::NodeView| {
             let known = self.lost.iter().find(|lost| lost.node == node.node);
@@ -118,7 +120,7 @@ async fn of_site(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit, Failur
     let status = status(&reach.client).await?;
     let sides = Sides::of(&status, &args.site);
     if sides.lost.is_empty() {
-        let failure = Failure::usage(format!("no site is called {}", args.site));
+        let failure = Failure::usage(format!("unknown site {}", args.site));
         return Err(failure.with_next("antiphon site list"));
     }
     let here: Vec<String> = Sides::addresses(&sides.staying).collect();
@@ -127,7 +129,8 @@ async fn of_site(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit, Failur
     let site = &args.site;
     let seconds = args.lasts.as_secs();
     let question = format!(
-        "Cut site {site} off for {seconds} s? Who talks there is interrupted until another site takes over."
+        "Isolate site {site} for {seconds} s? Its conversations will be interrupted until \
+         another site takes over."
     );
     terminal.confirm(&question, args.yes)?;
 
@@ -143,7 +146,7 @@ async fn of_site(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit, Failur
     if let Err(error) = elsewhere.operator().withdraw_site(request).await {
         return Err(not_begun(&elsewhere, site, error).await);
     }
-    eprintln!("{site} is cut off; it comes back by itself after {seconds} s, or with Ctrl-C");
+    eprintln!("site {site} is isolated; it reconnects after {seconds} s, or when you press Ctrl-C");
     let lane = Lane::new("drill", tokio::runtime::Handle::current());
     let probing = probes.begin(&lane);
     let until = Instant::now() + args.lasts;
@@ -167,43 +170,45 @@ async fn of_site(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit, Failur
     }
     records.keep(&record);
     if record.leaves_cells() {
-        eprintln!("others lead its cells now; to give them back: antiphon site open {site}");
+        eprintln!("other sites now lead its cells; to fail back, run: antiphon site resume {site}");
     }
     concluded(&record, is_back, unread)
 }
 
-/// What to tell where no drill was begun. One that may run all the same is ended: nobody would watch it.
+/// Converts a failure to start the drill into a CLI error. If the outcome is unknown, tries to end
+/// the drill so that it does not run unattended.
 async fn not_begun(client: &Client, site: &str, error: CallError) -> Failure {
     let may_run = error.kind == Kind::OutcomeUnknown;
     let failure = Failure::from(error);
     match may_run {
         false => failure,
         true if end(client, site).await.is_ok() => {
-            eprintln!("{site} is called back, should it have been cut off");
+            eprintln!("ended the drill of site {site} in case it had started");
             failure.with_next("antiphon status")
         }
         true => failure.with_next(format!("antiphon drill end --site {site}")),
     }
 }
 
-/// How the command ends.
+/// Derives the command's exit status or error from the result of the drill.
 fn concluded(record: &Record, is_back: bool, unread: u64) -> Result<Exit, Failure> {
     match (is_back, record.lost) {
         (_, 0) if unread > 0 => {
-            let sentence = format!("{unread} conversations could not be read again to be compared");
+            let sentence = format!("could not verify {unread} conversations because they were unreadable after the drill");
             Err(Failure::plain(sentence)
                 .with_exit(Exit::Degraded)
                 .with_next("antiphon status"))
         }
         (true, 0) => Ok(Exit::Ok),
-        (_, 1..) => Err(Failure::plain("acknowledged messages are gone").with_next(
-            "antiphon report save, antiphon verify, and tell the project: this must not be",
+        (_, 1..) => Err(Failure::plain("acknowledged messages were lost").with_next(
+            "antiphon support-bundle and antiphon verify, then report this bug to the project",
         )),
         (false, 0) => Err(gone(&record.site)),
     }
 }
 
-/// Follows the drill to its end, which a signal brings; gives the groups that others took over.
+/// Monitors the drill until it ends, and ends it early on a signal. Returns the groups that failed
+/// over to other sites.
 async fn follow(
     client: &Client,
     (before, sides): (&GetStatusResponse, &Sides),
@@ -219,7 +224,7 @@ async fn follow(
     signals.exit_at_the_next(lane);
     if interrupted && let Some(lost) = sides.lost.first() {
         eprintln!(
-            "{} is called back; Ctrl-C once more leaves without a result",
+            "ending the drill of site {}; press Ctrl-C again to exit without a report",
             lost.site
         );
         end(client, &lost.site).await?;
@@ -233,7 +238,8 @@ async fn status(client: &Client) -> Result<GetStatusResponse, Failure> {
     Ok(operator.get_status(api::GetStatusRequest {}).await?)
 }
 
-/// A client that asks these nodes, best first, and no others: what it sees is what their customers see.
+/// Creates a client with a long timeout that uses only these addresses, in order of preference. It
+/// sees what customers of those nodes see.
 fn patient(addresses: impl IntoIterator<Item = String>) -> Result<Client, Failure> {
     let options = Options {
         call_budget: CALL_PATIENCE,
@@ -243,7 +249,8 @@ fn patient(addresses: impl IntoIterator<Item = String>) -> Result<Client, Failur
     Ok(Client::connect(addresses, options)?)
 }
 
-/// Follows who takes the groups of the site over, until the end or until the site is back; says so at once.
+/// Prints each failover of the site's groups as it happens and adds the group to `moved`. Returns
+/// at `until`, or when the site reports that the drill has ended.
 async fn watch(
     client: &Client,
     (before, sides): (&GetStatusResponse, &Sides),
@@ -260,7 +267,7 @@ async fn watch(
                 let is_led = !group.leader.is_empty() && !sides.is_lost(&group.leader);
                 let orphan = orphans.iter().position(|orphan| *orphan == group.group);
                 if let Some(at) = orphan.filter(|_| is_led) {
-                    eprintln!("{} is led by {}", group.group, group.leader);
+                    eprintln!("{} failed over to {}", group.group, group.leader);
                     moved.push(orphans.remove(at).to_owned());
                 }
             }
@@ -276,7 +283,7 @@ async fn watch(
     }
 }
 
-/// Waits until every node of the site answers again.
+/// Waits until every node of the site is reachable. Returns false on timeout.
 async fn back(client: &Client, sides: &Sides) -> bool {
     let until = Instant::now() + BACK_PATIENCE;
     while Instant::now() < until {

@@ -1,7 +1,8 @@
-//! Emptying a node or a site for maintenance, and letting it serve again.
-//! Promise: what is left there is said whenever it changes; a place is called empty only when it says so itself, or was
-//! declared down; to stop watching stops nothing.
-//! Not here: moving leadership and clients (the cluster).
+//! Drains a node or site for maintenance and returns it to service.
+//!
+//! The cluster moves leaderships and clients. This module polls the status and prints the remaining
+//! work whenever it changes. A target counts as drained only when its own nodes report that nothing
+//! remains, or its site has been declared down. Interrupting the command does not cancel the drain.
 
 use std::time::Duration;
 
@@ -14,10 +15,10 @@ use crate::reach::Reach;
 use crate::table::counted;
 use crate::terminal::{Terminal, staff};
 
-/// Pause between two looks at what is left.
+/// The interval between status polls during a drain.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// A node or a site by its name.
+/// Whether a drain applies to a node or a site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Node,
@@ -52,12 +53,13 @@ impl Kind {
     fn undo(self, name: &str) -> String {
         match self {
             Self::Node => format!("antiphon node resume {name}"),
-            Self::Site => format!("antiphon site open {name}"),
+            Self::Site => format!("antiphon site resume {name}"),
         }
     }
 }
 
-/// Empties a place and waits until nothing is left there.
+/// Drains a node or site and waits until it has no leaderships or client streams. Clients are moved
+/// gradually over `spread`.
 pub async fn drain(
     kind: Kind,
     args: EmptyArgs,
@@ -67,7 +69,7 @@ pub async fn drain(
     let reach = Reach::of(&args.act.reach)?;
     let name = &args.name;
     let question = format!(
-        "Empty {} {name}? Its clients are sent elsewhere, and others lead what it leads.",
+        "Drain {} {name}? Its clients and Raft leaderships will move to other nodes.",
         kind.word()
     );
     terminal.ask(&question, args.act.yes)?;
@@ -83,12 +85,12 @@ pub async fn drain(
     operator.drain(request).await?;
     let mut said = String::new();
     loop {
-        // Where nobody answers a leader is being chosen, perhaps.
+        // A failed poll may just mean that a leader election is in progress.
         if let Ok(status) = operator.get_status(api::GetStatusRequest {}).await {
             let left = Left::of(&status, |node| kind.holds(name, node));
             if left.is_nothing() {
-                eprintln!("{name} is empty{}", left.votes_said(kind));
-                eprintln!("when it is to serve again: {}", kind.undo(name));
+                eprintln!("{name} is drained{}", left.votes_said(kind));
+                eprintln!("to return it to service: {}", kind.undo(name));
                 return Ok(match left.needed_by[..] {
                     [] => Exit::Ok,
                     _ => Exit::Degraded,
@@ -101,7 +103,7 @@ pub async fn drain(
             }
         }
         if began.elapsed() >= args.act.wait {
-            let failure = Failure::still_under_way(&format!("{name} is not empty"), args.act.wait);
+            let failure = Failure::still_under_way(&format!("{name} is still draining"), args.act.wait);
             return Err(failure
                 .with_reason("STILL_DRAINING")
                 .with_next("antiphon node list"));
@@ -110,7 +112,7 @@ pub async fn drain(
     }
 }
 
-/// Lets a place lead and take clients again.
+/// Allows a node or site to lead groups and accept clients again.
 pub async fn resume(kind: Kind, args: ServeAgainArgs) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let request = api::ResumeRequest {
@@ -120,21 +122,21 @@ pub async fn resume(kind: Kind, args: ServeAgainArgs) -> Result<Exit, Failure> {
     };
     reach.client.operator().resume(request).await?;
     let (word, name) = (kind.word(), &args.name);
-    eprintln!("{word} {name} takes clients; what belongs there is led there within some minutes");
+    eprintln!("{word} {name} is accepting clients; leadership will move back within a few minutes");
     Ok(Exit::Ok)
 }
 
-/// What is still at a place.
+/// The work that remains on a node or site that is draining.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Left {
     leads: Vec<String>,
-    /// Groups that it votes in and nobody leads: it may be elected.
+    /// Leaderless groups in which the target votes and could therefore be elected.
     unled: Vec<String>,
     streams: u64,
-    /// Nodes that do not say what they have.
+    /// The target's unreachable nodes, whose state is unknown.
     silent: Vec<String>,
     votes: Vec<String>,
-    /// Groups that lose their majority without it.
+    /// Groups that would lose their quorum without the target.
     needed_by: Vec<String>,
 }
 
@@ -181,10 +183,10 @@ impl Left {
             leads => format!("leads {} and has {streams}", leads.join(", ")),
         };
         if let unled @ [_, ..] = &self.unled[..] {
-            said += &format!("; nobody leads {} at present", unled.join(", "));
+            said += &format!("; no leader in {}", unled.join(", "));
         }
         if let silent @ [_, ..] = &self.silent[..] {
-            said += &format!("; no answer from {}", silent.join(", "));
+            said += &format!("; unreachable: {}", silent.join(", "));
         }
         said
     }
@@ -193,17 +195,17 @@ impl Left {
         let votes = self.votes.join(", ");
         match (&self.needed_by[..], kind) {
             (needed @ [_, ..], _) => format!(
-                "; do not switch it off: {} would lose their majority and stop, since other voters are missing \
-                 (`antiphon status`)",
+                "; do not shut it down: {} would lose quorum because other voters are \
+                 unavailable (see `antiphon status`)",
                 needed.join(", ")
             ),
-            ([], _) if votes.is_empty() => "; it can be switched off".to_owned(),
+            ([], _) if votes.is_empty() => "; it is safe to shut down".to_owned(),
             ([], Kind::Node) => {
-                format!("; it can be switched off: while it is, {votes} lack its vote")
+                format!("; it is safe to shut down, leaving {votes} with one voter fewer")
             }
             ([], Kind::Site) => format!(
-                "; it can be switched off, though it still votes in {votes}: they lack its vote until another site \
-                 with room has it, or this one is back"
+                "; it is safe to shut down, but it still votes in {votes}, which will have one \
+                 voter fewer until another site takes over or this site returns"
             ),
         }
     }
@@ -214,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_site_is_empty_when_it_leads_nothing_and_has_no_streams_and_its_votes_are_named() {
+    fn site_is_drained_without_leaderships_or_streams() {
         let node = |name: &str, streams| api::NodeView {
             node: name.into(),
             site: name[..3].into(),
@@ -245,16 +247,16 @@ mod tests {
         let left = of_site(&status);
         assert!(left.is_nothing());
         let said = left.votes_said(Kind::Node);
-        assert!(said.ends_with("fra-c1 lack its vote"), "{said}");
+        assert!(said.ends_with("leaving fra-c1 with one voter fewer"), "{said}");
         let said = left.votes_said(Kind::Site);
         assert!(said.contains("it still votes in fra-c1"), "{said}");
         status.groups[0].survives_nodes = 0;
         let said = of_site(&status).votes_said(Kind::Site);
-        assert!(said.starts_with("; do not switch it off: fra-c1"), "{said}");
+        assert!(said.starts_with("; do not shut it down: fra-c1"), "{said}");
     }
 
     #[test]
-    fn a_site_whose_nodes_are_silent_is_empty_only_once_it_was_declared_down() {
+    fn unreachable_site_is_drained_only_when_declared_down() {
         let node = api::NodeView {
             node: "fra-n1".into(),
             site: "fra".into(),
@@ -278,7 +280,7 @@ mod tests {
             ..Default::default()
         };
         let of_site = |status: &_| Left::of(status, |node| Kind::Site.holds("fra", node));
-        let said = "has 0 streams; nobody leads fra-c1 at present; no answer from fra-n1";
+        let said = "has 0 streams; no leader in fra-c1; unreachable: fra-n1";
         assert_eq!(of_site(&status).said(), said);
         assert!(!of_site(&status).is_nothing());
         let mut down = api::SiteView {
@@ -289,6 +291,6 @@ mod tests {
         status.floor.as_mut().unwrap().sites.push(down);
         assert!(of_site(&status).is_nothing());
         status.nodes[0].reachable = true;
-        assert!(!of_site(&status).is_nothing(), "it is back, and may lead");
+        assert!(!of_site(&status).is_nothing(), "a reachable node could be elected");
     }
 }

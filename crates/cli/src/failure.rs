@@ -1,6 +1,8 @@
-//! Failures: what a command says when it does not do what it was asked for.
-//! Promise: one sentence, then the stable reason, then what to try; the exit code tells programs.
-//! Not here: why (`client::CallError`, `node`).
+//! CLI errors and exit codes.
+//!
+//! Every error is printed as three lines: a message, a stable reason code and a suggested next
+//! step. Scripts can rely on the reason code and the exit code. The underlying errors come from
+//! `client::CallError` and the `server` crate.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,28 +16,28 @@ use pb::api::v1::ErrorReason;
 use crate::table::span;
 use crate::terminal::Terminal;
 
-/// How a command ends.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Done.
+    /// The command succeeded.
     Ok = 0,
-    /// An error of any other kind.
+    /// The command failed for a reason that has no specific code.
     Error = 1,
-    /// The command line makes no sense.
+    /// The command line is invalid.
     Usage = 2,
-    /// The cluster answers and is not as it should be (`status`), not whole (lists), or not as a file says
-    /// (`floor diff`).
+    /// The cluster responded, but it is unhealthy (`status`), the result is incomplete (listings),
+    /// or the configuration differs from the file (`routing diff`).
     Degraded = 3,
-    /// Nobody answers.
+    /// No node is reachable.
     Unreachable = 4,
-    /// A precondition does not hold.
+    /// The request was refused because a precondition failed.
     Refused = 5,
-    /// Waiting ended; the action may go on.
+    /// The command timed out. The operation may still complete.
     TimedOut = 6,
 }
 
 impl Exit {
-    /// The reason of a failure that has no narrower one.
+    /// Returns the reason code for an error that has no more specific one.
     fn reason(self) -> &'static str {
         match self {
             Self::Ok | Self::Error => "ERROR",
@@ -47,14 +49,14 @@ impl Exit {
         }
     }
 
-    /// What to do about a failure of which nothing more is known.
+    /// Returns the suggested next step for an error that has no more specific one.
     fn next(self) -> &'static str {
         match self {
             Self::Usage => "the same command with --help",
-            Self::Unreachable => "antiphon status --addr HOST:PORT, on another node",
+            Self::Unreachable => "antiphon status --addr HOST:PORT, with the address of another node",
             Self::Degraded | Self::TimedOut => "antiphon status",
-            Self::Refused => "the same command with --help, for what it takes",
-            Self::Ok | Self::Error => "antiphon report save, for whoever looks into it",
+            Self::Refused => "the same command with --help",
+            Self::Ok | Self::Error => "antiphon support-bundle, to collect diagnostics",
         }
     }
 }
@@ -65,17 +67,19 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Which cells did not answer to a question to all of them, in a sentence, and what to do.
+/// Returns a warning that lists the cells that did not respond to a cluster-wide query, or `None`
+/// if all responded.
 pub fn silent(missing_cells: &[String]) -> Option<String> {
     let names = missing_cells.join(", ");
     (!missing_cells.is_empty()).then(|| {
         format!(
-            "without what these cells have, which did not answer: {names}\ntry: antiphon status"
+            "results are incomplete; these cells did not respond: {names}\ntry: antiphon status"
         )
     })
 }
 
-/// How a listing over all cells ends: one that is not whole says so.
+/// Returns the exit code of a cluster-wide listing. If any cell did not respond, prints a warning
+/// and returns `Exit::Degraded`.
 pub fn whole(missing_cells: &[String]) -> Exit {
     match silent(missing_cells) {
         Some(line) => {
@@ -86,21 +90,21 @@ pub fn whole(missing_cells: &[String]) -> Exit {
     }
 }
 
-/// Why a command ended without doing what it was asked for.
+/// An error that ends a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// One sentence, without a full stop.
+    /// A one-sentence description without a trailing period.
     pub sentence: String,
-    /// The stable reason, if there is one.
+    /// The stable reason code, if there is a specific one.
     pub reason: Option<String>,
-    /// What to type or do next.
+    /// The suggested next command or step.
     pub next: Option<String>,
-    /// The exit code.
+    /// The process exit code.
     pub exit: Exit,
 }
 
 impl Failure {
-    /// A failure of this machine or program.
+    /// Creates a general error with exit code 1.
     pub fn plain(sentence: impl Into<String>) -> Self {
         Self {
             sentence: sentence.into(),
@@ -110,7 +114,7 @@ impl Failure {
         }
     }
 
-    /// A command that does not make sense as it was written.
+    /// Creates a usage error with exit code 2.
     pub fn usage(sentence: impl Into<String>) -> Self {
         Self {
             exit: Exit::Usage,
@@ -118,16 +122,16 @@ impl Failure {
         }
     }
 
-    /// Waiting ended; what was begun goes on in the cluster.
+    /// Creates a timeout error for an operation that is still running in the cluster.
     pub fn still_under_way(what: &str, waited: Duration) -> Self {
         let waited = span(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-        let sentence = format!("{what} after {waited}; it goes on all the same");
+        let sentence = format!("{what} after {waited}; the operation continues in the background");
         Self::plain(sentence).with_exit(Exit::TimedOut)
     }
 
-    /// A file that cannot be read.
+    /// Creates an error for a file that cannot be read.
     pub fn unreadable(file: &Path, error: &std::io::Error) -> Self {
-        let failure = Self::plain(format!("{} cannot be read: {error}", file.display()))
+        let failure = Self::plain(format!("{}: cannot read file: {error}", file.display()))
             .with_reason("FILE_UNREADABLE");
         let folder = file
             .parent()
@@ -138,18 +142,18 @@ impl Failure {
             }
             (std::io::ErrorKind::NotFound, None) => failure.with_next("ls"),
             (std::io::ErrorKind::InvalidData, _) => failure.with_next(format!(
-                "file {}, for its encoding: UTF-8 is read",
+                "file {}, to check that it is UTF-8",
                 file.display()
             )),
             _ => failure.with_next(format!("ls -ld {}", file.display())),
         }
     }
 
-    /// A file or folder that cannot be written.
+    /// Creates an error for a file or directory that cannot be written.
     pub fn unwritable(path: &Path, error: &std::io::Error) -> Self {
         let folder = path.parent().filter(|above| !above.as_os_str().is_empty());
         let folder = folder.unwrap_or(Path::new("."));
-        Self::plain(format!("{} cannot be written: {error}", path.display()))
+        Self::plain(format!("cannot write {}: {error}", path.display()))
             .with_reason("FILE_UNWRITABLE")
             .with_next(format!("ls -ld {}", folder.display()))
     }
@@ -172,7 +176,8 @@ impl Failure {
         Self { exit, ..self }
     }
 
-    /// What is printed to stderr: always three lines, so that people and programs find each in its place.
+    /// Renders the error for stderr. The output is always three lines, so that scripts can parse
+    /// it.
     pub fn render(&self, terminal: Terminal) -> String {
         let sentence = self.sentence.lines().map(str::trim).collect::<Vec<_>>();
         let reason = self.reason.as_deref().unwrap_or(self.exit.reason());
@@ -188,7 +193,7 @@ impl Failure {
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         let exit = match error.kind {
-            // Certainly not done, and nothing goes on.
+            // The request definitely had no effect, so this is not a timeout.
             _ if error.reason == ErrorReason::NodeUnreachable => Exit::Unreachable,
             Kind::Refused | Kind::Later => Exit::Refused,
             Kind::Unreachable => Exit::Unreachable,
@@ -204,7 +209,8 @@ impl From<CallError> for Failure {
     }
 }
 
-/// What to type where the refusal names what it is about.
+/// Returns a suggested command that uses the error's metadata, such as the name of the queue or
+/// agent.
 fn next_of_named(error: &CallError) -> Option<String> {
     let named = |key: &str| error.metadata.get(key).cloned();
     if error.kind == Kind::OutcomeUnknown {
@@ -217,17 +223,17 @@ fn next_of_named(error: &CallError) -> Option<String> {
         ErrorReason::QueuePaused | ErrorReason::QueueNotPaused
             if named("byPlan").is_some_and(|by_plan| by_plan == "true") =>
         {
-            Some("antiphon floor show".to_owned())
+            Some("antiphon routing show".to_owned())
         }
         ErrorReason::QueueClosed => {
-            Some("the same with --wait, or antiphon floor show for its hours".to_owned())
+            Some("the same command with --wait, or antiphon routing show to see the queue's opening hours".to_owned())
         }
         ErrorReason::QueuePaused => {
             let queue = named("queue")?;
             Some(format!("antiphon queue resume {queue} --reason TEXT"))
         }
         ErrorReason::QueueNotPaused => Some("antiphon queue list".to_owned()),
-        // Outsourcers, who have as much as was agreed.
+        // An outsourcer's site has reached its contract limit.
         ErrorReason::AgentAtCapacity if named("site").is_some() => {
             Some(format!("antiphon agent list --site {}", named("site")?))
         }
@@ -239,25 +245,26 @@ fn next_of_named(error: &CallError) -> Option<String> {
         }
         ErrorReason::AgentNotSkilled => Some(format!("antiphon agent show {}", named("agent")?)),
         ErrorReason::NoSuccessor if named("site").is_some() => Some(format!(
-            "antiphon join on a new machine of {}, or the same command with --with SITE, another one",
+            "antiphon join on a new machine at {}, or the same command with --with SITE to use another site",
             named("site")?
         )),
         ErrorReason::NoSuccessor if named("node").is_none() => {
-            Some("antiphon status, for what is kept empty already".to_owned())
+            Some("antiphon status, to see what is already drained".to_owned())
         }
         ErrorReason::FieldInvalid if named("successor").is_some() => {
-            Some("antiphon node remove NODE, which lets the cluster choose".to_owned())
+            Some("antiphon node remove NODE, to let the cluster choose a replacement".to_owned())
         }
-        // Its program lacks what was asked for.
+        // The node runs an older version that does not support the request.
         ErrorReason::ClusterDegraded => {
             let node = named("node")?;
             Some(format!(
-                "antiphon serve on {node} with the newer program, or antiphon node remove {node} if it is gone for good"
+                "antiphon serve on {node} with the newer version, or antiphon node remove {node} \
+                 if it is permanently lost"
             ))
         }
         ErrorReason::MachineDefect => {
             let id = named("conversation")?;
-            Some(format!("antiphon conversation release {id} --reason TEXT"))
+            Some(format!("antiphon conversation unquarantine {id} --reason TEXT"))
         }
         ErrorReason::ConversationClosed => Some(format!(
             "antiphon conversation show {}",
@@ -274,31 +281,31 @@ fn next_of_named(error: &CallError) -> Option<String> {
 fn next_of(error: &CallError) -> Option<&'static str> {
     let next = match (error.reason, error.kind) {
         (ErrorReason::Unspecified, Kind::Unreachable) => {
-            "antiphon dev, or name a running node with --addr HOST:PORT"
+            "antiphon dev to start a local cluster, or --addr HOST:PORT to connect to a running node"
         }
         (ErrorReason::ConversationNotFound, _) => "antiphon conversation list",
         (ErrorReason::QueueNotFound, _) => "antiphon queue list",
         (ErrorReason::AgentNotFound, _) => "antiphon agent list",
         (ErrorReason::NodeNotFound | ErrorReason::NodeUnreachable, _) => "antiphon status",
         (ErrorReason::NoSuccessor, _) => {
-            "antiphon join on a new machine, at the same site or at one without a vote"
+            "antiphon join on a new machine, at the same site or at a site that has no voter"
         }
         (ErrorReason::PlanVersionStale, _) => {
-            "antiphon floor show, bring your changes into it, then antiphon floor apply"
+            "antiphon routing show, merge your changes into the output, then antiphon routing apply"
         }
-        (ErrorReason::LayoutVersionStale, _) => "antiphon layout show, for what is staged",
-        (ErrorReason::FieldInvalid, _) => "the same command with --help, for what it takes",
+        (ErrorReason::LayoutVersionStale, _) => "antiphon layout show, to see the staged version",
+        (ErrorReason::FieldInvalid, _) => "the same command with --help",
         (ErrorReason::NotLeader | ErrorReason::QuorumLost | ErrorReason::ClusterForming, _) => {
             "antiphon status"
         }
         (_, Kind::OutcomeUnknown) => "antiphon status, then the same command again",
-        (_, Kind::Later) => "the same command again in a while",
+        (_, Kind::Later) => "the same command again later",
         _ => return None,
     };
     Some(next)
 }
 
-/// A command line that clap refuses, in the form that all failures have.
+/// Converts a clap parse error to the standard three-line error format.
 impl From<clap::Error> for Failure {
     fn from(error: clap::Error) -> Self {
         let text = error.render().to_string();
@@ -313,14 +320,16 @@ impl From<clap::Error> for Failure {
     }
 }
 
-/// The command that was asked for, by the usage that clap knows of it, else by what was typed: of a value
-/// that is refused clap knows no usage.
+/// Returns the name of the command that failed to parse. Uses clap's usage string if there is one,
+/// and otherwise the process arguments, because clap omits the usage for invalid values.
 fn command_of(error: &clap::Error) -> String {
     let usage = match error.get(ContextKind::Usage) {
         Some(ContextValue::StyledStr(usage)) => usage.to_string(),
         _ => String::new(),
     };
-    let is_word = |word: &&str| word.chars().all(|letter| letter.is_ascii_lowercase());
+    let is_word = |word: &&str| {
+        !word.starts_with('-') && word.chars().all(|c| c.is_ascii_lowercase() || c == '-')
+    };
     let words = usage.trim_start_matches("Usage: ").split_whitespace();
     let words: Vec<&str> = words.take_while(is_word).collect();
     match words.is_empty() {
@@ -329,7 +338,7 @@ fn command_of(error: &clap::Error) -> String {
     }
 }
 
-/// The command that the words behind the program's name ask for.
+/// Returns the full command name found in `args`, which excludes the program name.
 fn command_in(typed: impl Iterator<Item = String>) -> String {
     let mut command = crate::args::Cli::command();
     let mut names = vec![command.get_name().to_owned()];
@@ -342,7 +351,7 @@ fn command_in(typed: impl Iterator<Item = String>) -> String {
     names.join(" ")
 }
 
-/// What clap thinks was meant.
+/// Returns clap's "did you mean" suggestion, if any.
 fn suggestion(error: &clap::Error) -> Option<String> {
     let kinds = [
         ContextKind::SuggestedArg,
@@ -352,7 +361,7 @@ fn suggestion(error: &clap::Error) -> Option<String> {
     let said = kinds.into_iter().find_map(|kind| error.get(kind))?;
     match said {
         ContextValue::String(one) => Some(one.clone()),
-        // The nearest comes last.
+        // Clap lists the closest match last.
         ContextValue::Strings(several) => several.last().cloned(),
         _ => None,
     }
@@ -380,7 +389,7 @@ mod tests {
     fn error(reason: ErrorReason, kind: Kind) -> CallError {
         CallError {
             reason,
-            message: "queue sales takes nothing at present".to_owned(),
+            message: "queue sales is not accepting conversations".to_owned(),
             metadata: BTreeMap::new(),
             retry_after: None,
             kind,
@@ -388,23 +397,24 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_a_sentence_a_reason_and_what_to_try() {
+    fn renders_message_reason_and_hint() {
         let failure = Failure::from(error(ErrorReason::QueueNotFound, Kind::Refused));
         assert_eq!(
             failure.render(Terminal::plain()),
-            "error: queue sales takes nothing at present\nreason: QUEUE_NOT_FOUND\ntry: antiphon queue list\n"
+            "error: queue sales is not accepting conversations\nreason: QUEUE_NOT_FOUND\ntry: \
+             antiphon queue list\n"
         );
     }
 
     #[test]
-    fn a_refusal_that_names_its_object_says_what_to_type_for_it() {
+    fn hint_uses_error_metadata() {
         let mut paused = error(ErrorReason::QueuePaused, Kind::Refused);
         paused.metadata.insert("queue".into(), "sales".into());
         let next = |error: CallError| Failure::from(error).next;
         let resume = "antiphon queue resume sales --reason TEXT";
         assert_eq!(next(paused.clone()).as_deref(), Some(resume));
         paused.metadata.insert("byPlan".into(), "true".into());
-        assert_eq!(next(paused).as_deref(), Some("antiphon floor show"));
+        assert_eq!(next(paused).as_deref(), Some("antiphon routing show"));
         let mut busy = error(ErrorReason::AgentAtCapacity, Kind::Refused);
         busy.metadata.insert("agent".into(), "ana".into());
         assert_eq!(next(busy).as_deref(), Some("antiphon agent explain ana"));
@@ -419,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_is_asked_for_again_under_the_same_id() {
+    fn unknown_outcome_suggests_retry_with_same_request_id() {
         let mut unknown = error(ErrorReason::OutcomeUnknown, Kind::OutcomeUnknown);
         let next = |error: &CallError| Failure::from(error.clone()).next.unwrap();
         assert_eq!(
@@ -435,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn every_failure_has_three_lines_whatever_is_known_of_it() {
+    fn every_error_renders_as_three_lines() {
         for exit in [
             Exit::Error,
             Exit::Usage,
@@ -444,11 +454,11 @@ mod tests {
             Exit::Refused,
             Exit::TimedOut,
         ] {
-            let failure = Failure::plain("it is so.\n  and so").with_exit(exit);
+            let failure = Failure::plain("it failed.\n  more detail").with_exit(exit);
             let text = failure.render(Terminal::plain());
             let lines: Vec<&str> = text.lines().collect();
             assert_eq!(lines.len(), 3, "{text}");
-            assert_eq!(lines[0], "error: it is so. and so");
+            assert_eq!(lines[0], "error: it failed. more detail");
             assert!(
                 lines[1].starts_with("reason: ") && lines[1].len() > 10,
                 "{text}"
@@ -461,23 +471,23 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_line_says_what_was_meant_and_where_help_is() {
+    fn usage_error_suggests_correction_and_help() {
         use clap::Parser as _;
         let failure = |line: &str| {
             let parsed = crate::args::Cli::try_parse_from(line.split_whitespace());
             Failure::from(parsed.unwrap_err())
         };
-        let argument = failure("antiphon floor show --verson 3");
+        let argument = failure("antiphon routing show --verson 3");
         assert_eq!(argument.exit, Exit::Usage);
         assert_eq!(argument.sentence, "unexpected argument '--verson' found");
         assert_eq!(
             argument.next.as_deref(),
-            Some("--version, or antiphon floor show --help")
+            Some("--version, or antiphon routing show --help")
         );
-        let command = failure("antiphon flor");
-        assert_eq!(command.next.as_deref(), Some("floor, or antiphon --help"));
-        let missing = failure("antiphon floor diff");
-        assert_eq!(missing.next.as_deref(), Some("antiphon floor diff --help"));
+        let command = failure("antiphon routng");
+        assert_eq!(command.next.as_deref(), Some("routing, or antiphon --help"));
+        let missing = failure("antiphon routing diff");
+        assert_eq!(missing.next.as_deref(), Some("antiphon routing diff --help"));
         assert!(
             missing
                 .render(Terminal::plain())
@@ -486,14 +496,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_value_points_to_the_help_of_its_own_command() {
+    fn invalid_value_points_to_subcommand_help() {
         let typed = "--addr h:1 conversation search --days many";
         let typed = typed.split_whitespace().map(str::to_owned);
         assert_eq!(command_in(typed), "antiphon conversation search");
     }
 
     #[test]
-    fn exit_codes_tell_programs_how_it_ended() {
+    fn error_kinds_map_to_stable_exit_codes() {
         let exit = |kind| Failure::from(error(ErrorReason::Unspecified, kind)).exit;
         assert_eq!(exit(Kind::Refused), Exit::Refused);
         assert_eq!(exit(Kind::Unreachable), Exit::Unreachable);
@@ -516,26 +526,26 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_value_points_to_what_the_command_takes() {
+    fn invalid_field_suggests_help() {
         let failure = Failure::from(error(ErrorReason::FieldInvalid, Kind::Refused));
         assert!(failure.next.unwrap().contains("--help"));
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_says_where_to_look() {
+    fn unreadable_file_suggests_where_to_look() {
         let next = |file: &str, kind: ErrorKind| {
             let failure = Failure::unreadable(Path::new(file), &kind.into());
             assert!(failure.sentence.starts_with(file), "{failure:?}");
             failure.next.unwrap()
         };
-        assert_eq!(next("plans/floor.toml", ErrorKind::NotFound), "ls plans");
-        assert_eq!(next("floor.toml", ErrorKind::NotFound), "ls");
-        let denied = next("plans/floor.toml", ErrorKind::PermissionDenied);
-        assert_eq!(denied, "ls -ld plans/floor.toml");
+        assert_eq!(next("configs/routing.toml", ErrorKind::NotFound), "ls configs");
+        assert_eq!(next("routing.toml", ErrorKind::NotFound), "ls");
+        let denied = next("configs/routing.toml", ErrorKind::PermissionDenied);
+        assert_eq!(denied, "ls -ld configs/routing.toml");
     }
 
     #[test]
-    fn nobody_answering_says_what_to_start() {
+    fn unreachable_cluster_suggests_dev_command() {
         let failure = Failure::from(error(ErrorReason::Unspecified, Kind::Unreachable));
         assert_eq!(failure.reason.as_deref(), Some("UNREACHABLE"));
         assert!(failure.next.unwrap().starts_with("antiphon dev"));

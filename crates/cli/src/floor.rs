@@ -1,8 +1,9 @@
-//! `antiphon floor`: the plan of queues, skills and agents.
-//! Promise: a plan is applied only against the version that it was made for; faults come with their place.
-//! Not here: what makes a plan good (the cluster decides).
+//! `antiphon routing`: shows, validates and applies the routing configuration.
+//!
+//! An update only succeeds against the expected active version, so concurrent edits cannot
+//! overwrite each other. The cluster validates the configuration, and errors are printed with their
+//! line and column.
 
-mod assess;
 mod diff;
 mod history;
 
@@ -25,7 +26,6 @@ pub async fn run(args: FloorArgs, terminal: Terminal) -> Result<Exit, Failure> {
         FloorCommand::Diff { file, reach } => {
             diff::diff(&Reach::of(&reach)?, &file, terminal).await
         }
-        FloorCommand::Assess(args) => assess::run(args).await,
         FloorCommand::History { reach } => history::history(&Reach::of(&reach)?).await,
         FloorCommand::Revert {
             to,
@@ -88,16 +88,16 @@ async fn show(reach: &Reach, version: u64) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// A version that the cluster does not have: none was ever so high, or it was given up since.
+/// Returns the error for a version that does not exist yet or is no longer retained.
 fn not_there(version: u64, in_force: u64) -> Failure {
     let sentence = match version > in_force {
-        true => format!("there was never a version {version}; version {in_force} is in force"),
-        false => format!("version {version} is not kept any more; version {in_force} is in force"),
+        true => format!("version {version} does not exist; the active version is {in_force}"),
+        false => format!("version {version} is no longer retained; the active version is {in_force}"),
     };
     let failure = Failure::plain(sentence).with_reason(reason_name(ErrorReason::FieldInvalid));
     failure
         .with_exit(Exit::Refused)
-        .with_next("antiphon floor show")
+        .with_next("antiphon routing show")
 }
 
 async fn check(reach: &Reach, file: &Path) -> Result<Exit, Failure> {
@@ -114,7 +114,7 @@ async fn check(reach: &Reach, file: &Path) -> Result<Exit, Failure> {
         print_changes(&checked.changes);
         say_remarks(&checked.remarks);
         eprintln!(
-            "try: antiphon floor apply {} --expect {}",
+            "try: antiphon routing apply {} --expect {}",
             file.display(),
             checked.current_version
         );
@@ -145,7 +145,7 @@ async fn apply(reach: &Reach, wish: Wish, terminal: Terminal) -> Result<Exit, Fa
         for change in &checked.changes {
             eprintln!("  {change}");
         }
-        let question = format!("Apply this over version {expected_version}?");
+        let question = format!("Apply these changes to version {expected_version}?");
         terminal.confirm(&question, wish.yes)?;
     }
     let request = api::ApplyFloorPlanRequest {
@@ -173,7 +173,8 @@ async fn apply(reach: &Reach, wish: Wish, terminal: Terminal) -> Result<Exit, Fa
     Err(behind(applied.version, &applied.behind))
 }
 
-/// The same command again must name the version that it replaces: the one in force may be its own by now.
+/// Converts a failed update into an error. If the outcome is unknown, the suggested retry pins
+/// `--expect`, because the first attempt may already have changed the active version.
 fn unanswered(error: CallError, expected: u64) -> Failure {
     let again = error.metadata.get(REQUEST_ID).cloned();
     let failure = Failure::from(error);
@@ -185,10 +186,10 @@ fn unanswered(error: CallError, expected: u64) -> Failure {
     }
 }
 
-/// A plan that is in force and that some cells do not follow yet.
+/// Returns the error for a version that is active but that some cells have not adopted yet.
 fn behind(version: u64, cells: &[String]) -> Failure {
     let cells = cells.join(", ");
-    let sentence = format!("version {version} is in force, and {cells} has not adopted it yet");
+    let sentence = format!("version {version} is active, but these cells have not adopted it yet: {cells}");
     let failure = Failure::plain(sentence).with_reason("PLAN_BEHIND");
     failure
         .with_exit(Exit::TimedOut)
@@ -198,21 +199,21 @@ fn behind(version: u64, cells: &[String]) -> Failure {
 fn say_version(applied: &api::ApplyFloorPlanResponse, dry_run: bool) {
     match dry_run {
         true => eprintln!(
-            "nothing was changed; version {} is in force",
+            "dry run: nothing was changed; version {} is still active",
             applied.version
         ),
         false => eprintln!(
-            "version {} is in force; adopted by {}",
+            "version {} is active; adopted by {}",
             applied.version,
             applied.adopted.join(", ")
         ),
     }
 }
 
-/// What keeps no plan from being applied, and should be seen before it is.
+/// Prints validation warnings, which do not prevent the configuration from being applied.
 fn say_remarks(remarks: &[String]) {
     for remark in remarks {
-        eprintln!("look at: {remark}");
+        eprintln!("warning: {remark}");
     }
 }
 
@@ -223,18 +224,18 @@ fn print_changes(changes: &[String]) {
     }
 }
 
-/// Every fault as `file:line:column: what`, then the refusal.
+/// Prints each validation error as `file:line:column: message` and returns the overall error.
 fn faulty(file: &Path, faults: &[api::PlanFault], version: u64) -> Failure {
     for fault in faults {
         eprintln!("{}", fault_line(file, fault));
     }
     let count = match faults.len() {
-        1 => "one fault".to_owned(),
-        many => format!("{many} faults"),
+        1 => "1 error".to_owned(),
+        many => format!("{many} errors"),
     };
-    let sentence = format!("the plan has {count}; version {version} stays in force");
+    let sentence = format!("the routing configuration has {count}; version {version} is still active");
     let next = format!(
-        "correct it where the lines above say, then antiphon floor apply {}",
+        "fix the errors above, then antiphon routing apply {}",
         file.display()
     );
     let failure = Failure::plain(sentence).with_reason("PLAN_INVALID");
@@ -253,7 +254,8 @@ fn fault_line(file: &Path, fault: &api::PlanFault) -> String {
     format!("{place}: {}{meant}", fault.message)
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+/// Reads a routing configuration from `file`, or from standard input if `file` is `-`.
+pub fn read(file: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     let read = match file == Path::new("-") {
         true => std::io::stdin().read_to_string(&mut text).map(|_| ()),
@@ -261,9 +263,10 @@ fn read(file: &Path) -> Result<String, Failure> {
     };
     match read {
         Ok(()) if text.trim().is_empty() => {
-            // It would retire every queue and agent, and is what a failed `floor show > FILE` leaves.
-            let failure = Failure::usage(format!("{} is empty, which is no plan", file.display()));
-            Err(failure.with_next("antiphon floor show > FILE, for one to begin with"))
+            // An empty file would retire every queue and agent. It is usually left by a failed
+            // `routing show > FILE`.
+            let failure = Failure::usage(format!("{} is empty; expected a routing configuration", file.display()));
+            Err(failure.with_next("antiphon routing show > FILE, to start from the active configuration"))
         }
         Ok(()) => Ok(text),
         Err(error) => Err(Failure::unreadable(file, &error)),
@@ -275,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_has_its_place_and_what_was_meant() {
+    fn validation_error_shows_location_and_suggestion() {
         let fault = api::PlanFault {
             line: 12,
             column: 5,
@@ -283,34 +286,34 @@ mod tests {
             suggestion: "capacity".into(),
         };
         assert_eq!(
-            fault_line(Path::new("floor.toml"), &fault),
-            "floor.toml:12:5: unknown key `capacty`; did you mean capacity?"
+            fault_line(Path::new("routing.toml"), &fault),
+            "routing.toml:12:5: unknown key `capacty`; did you mean capacity?"
         );
     }
 
     #[test]
-    fn an_empty_file_is_no_plan() {
+    fn rejects_empty_file() {
         assert_eq!(read(Path::new("/dev/null")).unwrap_err().exit, Exit::Usage);
     }
 
     #[test]
-    fn a_version_that_never_was_is_not_said_to_be_gone() {
+    fn distinguishes_future_version_from_expired_version() {
         let never = not_there(99, 3);
         assert_eq!(
             never.sentence,
-            "there was never a version 99; version 3 is in force"
+            "version 99 does not exist; the active version is 3"
         );
         assert_eq!(never.exit, Exit::Refused);
-        assert!(not_there(1, 30).sentence.contains("not kept any more"));
+        assert!(not_there(1, 30).sentence.contains("no longer retained"));
     }
 
     #[test]
-    fn a_faulty_plan_is_to_be_corrected_not_checked_once_more() {
+    fn invalid_config_suggests_fix_then_apply() {
         let failure = faulty(Path::new("f.toml"), &[api::PlanFault::default()], 18);
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(failure.reason.as_deref(), Some("PLAN_INVALID"));
         let next = failure.next.unwrap();
-        assert!(next.starts_with("correct it"), "{next}");
-        assert!(next.ends_with("antiphon floor apply f.toml"), "{next}");
+        assert!(next.starts_with("fix the errors"), "{next}");
+        assert!(next.ends_with("antiphon routing apply f.toml"), "{next}");
     }
 }

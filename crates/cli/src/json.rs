@@ -1,6 +1,7 @@
-//! JSON of answers: the protojson mapping of the API, by its own descriptors.
-//! Promise: the names are those of the schema in lowerCamel; unset fields are there with their defaults.
-//! Not here: the keys of `replay` and `bench`, which are their own.
+//! Prints API responses in the ProtoJSON format, using the API's descriptors.
+//!
+//! Field names are the schema's names in lowerCamelCase, and unset fields appear with their default
+//! values. `replay` and `bench` define their own JSON output.
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
@@ -9,13 +10,14 @@ use crate::failure::Failure;
 
 const PACKAGE: &str = "antiphon.api.v1";
 
-/// One message of the API as JSON. `name` is its name in the schema.
+/// Converts an API message to JSON. `name` is the message's name in the schema, without the
+/// package.
 pub fn of<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, Failure> {
     let convert = || -> anyhow::Result<serde_json::Value> {
         let pool = DescriptorPool::decode(pb::DESCRIPTORS)?;
         let descriptor = pool
             .get_message_by_name(&format!("{PACKAGE}.{name}"))
-            .ok_or_else(|| anyhow::anyhow!("the schema has no message {name}"))?;
+            .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;
         let dynamic = DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?;
         let options = SerializeOptions::new().skip_default_fields(false);
         Ok(dynamic.serialize_with_options(serde_json::value::Serializer, &options)?)
@@ -23,13 +25,13 @@ pub fn of<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, Fail
     Ok(convert()?)
 }
 
-/// Prints one message of the API over several lines.
+/// Prints an API message as indented JSON.
 pub fn print<M: Message>(name: &str, message: &M) -> Result<(), Failure> {
     outln!("{:#}", of(name, message)?);
     Ok(())
 }
 
-/// Prints one message of the API in one line.
+/// Prints an API message as JSON on a single line.
 pub fn print_line<M: Message>(name: &str, message: &M) -> Result<(), Failure> {
     outln!("{}", of(name, message)?);
     Ok(())
@@ -42,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_api_and_defaults_are_there() {
+    fn uses_api_field_names_and_includes_defaults() {
         let summary = api::ConversationSummary {
             conversation_id: "main-7".into(),
             state: api::ConversationState::Queued.into(),

@@ -1,6 +1,8 @@
-//! `antiphon layout`: the sites that vote in each cell.
-//! Promise: what is staged moves nothing; what is applied is what was shown, by its version.
-//! Not here: moving votes (the cluster).
+//! `antiphon layout`: manages which sites hold the voters of each cell.
+//!
+//! Changes are staged first and have no effect until they are applied. `apply` takes the staged
+//! version number, so it applies exactly what the operator reviewed. The cluster then moves the
+//! voters.
 
 use client::api::stage_layout_request::Change;
 use client::api::{self, CellLayout, GetLayoutResponse};
@@ -13,7 +15,7 @@ use crate::reach::Reach;
 use crate::table::{columns, indented, span};
 use crate::terminal::{Terminal, staff};
 
-/// Pause between two looks at where votes are.
+/// The interval between polls while voters are moving.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub async fn run(args: LayoutArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -61,22 +63,23 @@ async fn show(reach: &Reach) -> Result<Exit, Failure> {
 fn say_staged(layout: &GetLayoutResponse) {
     match layout.staged_version {
         0 => eprintln!(
-            "nothing is staged; try: antiphon layout assign CELL --site A --site B --site C"
+            "no changes are staged; try: antiphon layout assign CELL --site A --site B --site C"
         ),
         staged => eprintln!(
-            "staged, and not in force yet; try: antiphon layout apply --version {staged}, or antiphon layout revert"
+            "changes are staged but not applied; try: antiphon layout apply --version {staged}, \
+             or antiphon layout revert"
         ),
     }
 }
 
 fn table(layout: &GetLayoutResponse) -> String {
     let is_staged = layout.staged_version > 0;
-    let mut names = vec!["CELL", "HOME", "VOTES AT", "IS TO VOTE AT"];
-    names.extend(is_staged.then_some("WITH WHAT IS STAGED"));
+    let mut names = vec!["CELL", "HOME", "CURRENT VOTERS", "TARGET VOTERS"];
+    names.extend(is_staged.then_some("STAGED VOTERS"));
     let mut table = columns(&names);
     for cell in &layout.cells {
         let otherwise = |sites: &[String], than: &[String]| match sites == than {
-            true => "the same".to_owned(),
+            true => "unchanged".to_owned(),
             false => sites.join(", "),
         };
         let mut row = vec![
@@ -96,14 +99,15 @@ async fn history(reach: &Reach) -> Result<Exit, Failure> {
     match reach.output {
         Output::Json => json::print("GetLayoutResponse", &layout)?,
         Output::Table if layout.history.is_empty() => {
-            eprintln!("the cluster has arranged everything so far; try: antiphon layout show");
+            eprintln!("no layout has been applied; the cluster has placed all voters automatically; try: \
+             antiphon layout show");
         }
         Output::Table => {
-            let mut table = columns(&["VERSION>", "APPLIED", "BY", "VOTES AT"]);
+            let mut table = columns(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
             for version in &layout.history {
                 let age = span(layout.wall_ms.saturating_sub(version.applied_wall_ms));
                 let (when, by) = match version.version {
-                    0 => ("until then".to_owned(), "-".to_owned()),
+                    0 => ("initial".to_owned(), "-".to_owned()),
                     _ => (format!("{age} ago"), version.staff.clone()),
                 };
                 let votes = version.votes.iter();
@@ -132,7 +136,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, Failur
     if !args.act.yes {
         eprint!("{}", table(&look(&reach).await?));
     }
-    let question = format!("Bring layout version {} into force?", args.version);
+    let question = format!("Apply layout version {}?", args.version);
     terminal.confirm(&question, args.act.yes)?;
     let request = api::ApplyLayoutRequest {
         request_id: args.act.once.request_id,
@@ -141,17 +145,17 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, Failur
     };
     reach.client.operator().apply_layout(request).await?;
     eprintln!(
-        "layout version {} is in force; votes move one after the other",
+        "layout version {} is active; moving voters one at a time",
         args.version
     );
     let began = Instant::now();
     let mut said = Vec::new();
     loop {
-        // Where nobody answers a leader is being chosen, perhaps.
+        // A failed poll may just mean that a leader election is in progress.
         if let Ok(layout) = look(&reach).await {
             let moving: Vec<String> = layout.cells.iter().filter_map(moving).collect();
             if moving.is_empty() {
-                eprintln!("every cell votes where it is to");
+                eprintln!("all cells match the layout");
                 return Ok(Exit::Ok);
             }
             for line in moving.iter().filter(|line| !said.contains(*line)) {
@@ -160,7 +164,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, Failur
             said = moving;
         }
         if began.elapsed() >= args.act.wait {
-            let failure = Failure::still_under_way("votes have not all moved", args.act.wait);
+            let failure = Failure::still_under_way("voters are still moving", args.act.wait);
             return Err(failure
                 .with_reason("STILL_MOVING")
                 .with_next("antiphon layout show"));
@@ -169,7 +173,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, Failur
     }
 }
 
-/// What is under way in a cell.
+/// Describes the voter changes in progress in a cell, or returns `None` if there are none.
 fn moving(cell: &CellLayout) -> Option<String> {
     let new = cell.wanted.iter().filter(|site| !cell.sites.contains(site));
     let old = cell.sites.iter().filter(|site| !cell.wanted.contains(site));
@@ -177,10 +181,10 @@ fn moving(cell: &CellLayout) -> Option<String> {
     let joined = |sites: &[String]| sites.join(", ");
     match (&new[..], &old[..]) {
         ([], []) => None,
-        (new, []) => Some(format!("{}: {} begins to vote", cell.cell, joined(new))),
-        ([], old) => Some(format!("{}: {} votes no more", cell.cell, joined(old))),
+        (new, []) => Some(format!("{}: adding a voter at {}", cell.cell, joined(new))),
+        ([], old) => Some(format!("{}: removing the voter at {}", cell.cell, joined(old))),
         (new, old) => Some(format!(
-            "{}: {} takes over from {}",
+            "{}: {} is replacing {}",
             cell.cell,
             joined(new),
             joined(old)
@@ -197,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_staged_layout_stands_beside_what_is_and_what_moves_is_named() {
+    fn shows_staged_layout_and_describes_voter_moves() {
         let mut cell = CellLayout {
             cell: "fra-c1".into(),
             home: "fra".into(),
@@ -212,12 +216,12 @@ mod tests {
         };
         let text = table(&layout);
         assert!(
-            text.contains("fra, iad, sha") && text.contains("the same"),
+            text.contains("fra, iad, sha") && text.contains("unchanged"),
             "{text}"
         );
         assert!(text.trim_end().ends_with("fra, lon, sha"), "{text}");
         assert_eq!(moving(&cell), None);
         cell.wanted = cell.after.clone();
-        assert_eq!(moving(&cell).unwrap(), "fra-c1: lon takes over from iad");
+        assert_eq!(moving(&cell).unwrap(), "fra-c1: lon is replacing iad");
     }
 }

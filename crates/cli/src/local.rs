@@ -1,6 +1,8 @@
-//! Commands that run on this machine alone: nodes and their configuration.
-//! Promise: thin; what a node is, is the crate `node`. A signal ends a node in order, a second one at once.
-//! Not here: talking to a cluster (all other modules).
+//! Commands that run a node or manage its configuration on the local machine.
+//!
+//! These are thin wrappers around the `server` crate. The first signal shuts a node down
+//! gracefully, and a second one exits immediately. Commands that call a running cluster are in the
+//! other modules.
 
 mod check;
 mod demo;
@@ -25,7 +27,7 @@ use crate::failure::{Exit, Failure};
 use crate::local::settings::Layers;
 use crate::table::{columns, indented};
 
-/// Claims an empty data directory for the first node of a new cluster.
+/// Initializes an empty data directory as the first node of a new cluster.
 pub fn init(args: InitArgs) -> Result<Exit, Failure> {
     let file = settings::file_to_write(&args.node);
     let layered = settings::load(&args.node, &[])?;
@@ -40,22 +42,22 @@ pub fn init(args: InitArgs) -> Result<Exit, Failure> {
     let identity = founded.map_err(of_node)?;
     settings::write(&file, &layered)?;
     eprintln!(
-        "founded cluster {} ({})",
+        "initialized cluster {} ({})",
         layered.config.cluster.name, identity.cluster_id
     );
     eprintln!(
         "  profile {}, first node {} at site {}",
         identity.profile, identity.node_name, identity.site
     );
-    eprintln!("now: antiphon serve --config {}", file.display());
+    eprintln!("next, start this node: antiphon serve --config {}", file.display());
     eprintln!(
-        "then, on the other sites: antiphon join {} --site SITE",
+        "then, at each other site: antiphon join {} --site SITE",
         dialled(&layered.config)
     );
     Ok(Exit::Ok)
 }
 
-/// Where other nodes reach this one.
+/// Returns the address at which peers reach this node.
 fn dialled(config: &Config) -> String {
     match config.listen.advertise_peer.is_empty() {
         true => config.listen.peer.to_string(),
@@ -63,18 +65,18 @@ fn dialled(config: &Config) -> String {
     }
 }
 
-/// Runs a node.
+/// Runs a node until it receives a termination signal or fails.
 pub fn serve(args: ServeArgs) -> Result<Exit, Failure> {
     run(args.node, Vec::new())
 }
 
-/// Runs a node whose configuration can be read again.
+/// Runs a node with a reloadable configuration. `overrides` are keys set by the command itself.
 fn run(args: NodeArgs, more: Vec<(String, String)>) -> Result<Exit, Failure> {
     let layered = settings::load(&args, &more)?;
     process::run(layered, Layers::new(args, more))
 }
 
-/// Runs a node that becomes a member first; a restart is `antiphon serve`.
+/// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
 pub fn join(args: JoinArgs) -> Result<Exit, Failure> {
     let file = settings::file_to_write(&args.node);
     let more = vec![("cluster.join".to_owned(), args.members.join(","))];
@@ -82,25 +84,25 @@ pub fn join(args: JoinArgs) -> Result<Exit, Failure> {
     let is_new = settings::write(&file, &layered)?;
     let data = PathBuf::from(&layered.config.node.data_dir);
     let members = args.members.join(", ");
-    eprintln!("joining through {members}; this process serves from then on");
+    eprintln!("joining through {members}; this process will then run the node");
     eprintln!(
-        "every later start: antiphon serve --config {}",
+        "to restart it later: antiphon serve --config {}",
         file.display()
     );
     let ended = run(args.node, more);
     if ended.is_err() && is_new && !is_member(&data) {
-        // It did not join: the next attempt, with other words, writes its own.
+        // The join failed, so remove the new file. A retry with other flags writes its own.
         let _ = std::fs::remove_file(&file);
     }
     ended
 }
 
-/// Whether a node has founded or joined a cluster from this folder.
+/// Returns true if the data directory belongs to a node that has bootstrapped or joined a cluster.
 fn is_member(data: &Path) -> bool {
     data.join("identity").exists()
 }
 
-/// The data directory that the configuration names, for a command that reads it while no node runs.
+/// Returns the configured data directory, for commands that read it while the node is stopped.
 pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, Failure> {
     let args = NodeArgs {
         config: config.map(Path::to_owned),
@@ -110,17 +112,17 @@ pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, Failure> {
     Ok(PathBuf::from(layered.config.node.data_dir))
 }
 
-/// Configuration: defaults, check, values in force.
+/// Runs an `antiphon config` subcommand that needs no running node.
 pub fn config(command: ConfigCommand) -> Result<Exit, Failure> {
     match command {
         ConfigCommand::Schema => outln!("{:#}", Config::schema()),
         ConfigCommand::Reload { .. } => {
-            return Err(Failure::plain("this command asks a running node"));
+            return Err(Failure::plain("this command requires a running node"));
         }
         ConfigCommand::Default => out!("{}", Config::default_toml()),
         ConfigCommand::Check { node } => {
             check_config(&node)?;
-            eprintln!("the configuration can work");
+            eprintln!("the configuration is valid");
         }
         ConfigCommand::Show { node, output } => show(&settings::load(&node, &[])?, output),
     }
@@ -152,11 +154,11 @@ fn show(layered: &Layered, output: Output) {
         outln!("{:#}", serde_json::Value::Object(keys.collect()));
         return;
     }
-    let mut table = columns(&["KEY", "VALUE", "FROM", "TAKEN OVER"]);
+    let mut table = columns(&["KEY", "VALUE", "SOURCE", "APPLIED"]);
     for (key, value, origin) in values {
         let when = match Config::is_live(&key) {
-            true => "by reload",
-            false => "at start",
+            true => "on reload",
+            false => "on restart",
         };
         table.add_row([key, value, origin.to_string(), when.to_owned()]);
     }
@@ -167,7 +169,7 @@ fn read(file: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(file).map_err(|error| Failure::unreadable(file, &error))
 }
 
-/// A node's error as the command line tells it.
+/// Converts a node error into a CLI failure with an exit code and a suggested next step.
 fn of_node(error: NodeError) -> Failure {
     let sentence = error.to_string();
     let failure = Failure::plain(sentence);
@@ -184,35 +186,36 @@ fn of_node(error: NodeError) -> Failure {
             .with_next("antiphon status --addr HOST:PORT, on a node of the cluster"),
         NodeError::AlreadyInitialised { .. } => failure
             .with_exit(Exit::Refused)
-            .with_next("antiphon serve, or antiphon init --data DIR with an empty one"),
+            .with_next("antiphon serve, or antiphon init --data DIR with an empty directory"),
         NodeError::NoCluster { .. } => failure
             .with_exit(Exit::Refused)
             .with_next("antiphon init, or antiphon join HOST:PORT"),
         NodeError::IdentityDiffers { .. } => failure
             .with_exit(Exit::Refused)
-            .with_next("antiphon config show, for where each value comes from"),
+            .with_next("antiphon config show, to see the source of each value"),
         NodeError::OtherCluster { .. } => failure
             .with_exit(Exit::Refused)
             .with_next(
-                "the same command with --data DIR, an empty one; after antiphon recover, take cluster.join out",
+                "the same command with --data DIR and an empty directory; after antiphon \
+                 recover, remove cluster.join from the configuration",
             ),
         NodeError::FloorPlan(_) => failure
             .with_reason("PLAN_INVALID")
             .with_exit(Exit::Refused)
-            .with_next("correct the plan, then the same command again"),
-        NodeError::Listen { .. } => failure.with_next("antiphon check"),
+            .with_next("fix the routing configuration, then run the command again"),
+        NodeError::Listen { .. } => failure.with_next("antiphon preflight"),
         _ => failure,
     }
 }
 
-/// What to do when the cluster did not take a node in.
+/// Returns the suggested next step after the cluster refuses a join for `reason`.
 fn after_refusal(reason: &str) -> &'static str {
     match reason {
         "NODE_NAME_TAKEN" => {
             "the same command with --node NAME; antiphon status --addr HOST:PORT lists the names in use"
         }
-        "PROFILE_DIFFERS" => "the same command with --set cluster.profile=PROFILE, the cluster's",
-        _ => "antiphon check, then antiphon status --addr HOST:PORT, on a node of the cluster",
+        "PROFILE_DIFFERS" => "the same command with --set cluster.profile=PROFILE, using the cluster's profile",
+        _ => "antiphon preflight, then antiphon status --addr HOST:PORT, on a node of the cluster",
     }
 }
 
@@ -221,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_of_a_start_says_what_to_try() {
+    fn startup_refusals_suggest_next_step() {
         let dir = || "/data".to_owned();
         let refused = |reason: &str| NodeError::JoinRefused {
             reason: reason.to_owned(),
@@ -234,12 +237,12 @@ mod tests {
         };
         let other = NodeError::OtherCluster {
             dir: dir(),
-            message: "it is of cluster c".to_owned(),
+            message: "it belongs to cluster c".to_owned(),
         };
         for (error, next) in [
             (refused("NODE_NAME_TAKEN"), "--node NAME"),
             (refused("PROFILE_DIFFERS"), "cluster.profile"),
-            (refused("WRONG_CLUSTER"), "antiphon check"),
+            (refused("WRONG_CLUSTER"), "antiphon preflight"),
             (initialised, "antiphon serve"),
             (NodeError::NoCluster { dir: dir() }, "antiphon init"),
             (other, "--data DIR"),

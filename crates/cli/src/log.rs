@@ -1,7 +1,8 @@
-//! `antiphon log level` and `antiphon config reload`: a running node's log and configuration.
-//! Promise: what is changed is changed at one node, which is named; an address that fails is not replaced
-//! by another node's.
-//! Not here: what a filter says, which keys are taken over (the node decides).
+//! `antiphon log level` and `antiphon config reload`: change a running node's log filter or
+//! configuration.
+//!
+//! Each change targets one node by name, so a retry at another address never changes the wrong
+//! node. The node parses the filter and decides which keys can be reloaded.
 
 use std::time::Duration;
 
@@ -59,7 +60,8 @@ async fn set(
     Ok(Exit::Ok)
 }
 
-/// A call that is asked again may reach another node: the one at the address is named first.
+/// Returns `node`, or looks up the name of the node at the address. A retried call may reach a
+/// different node, so changes must name their target.
 async fn named(reach: &Reach, node: Option<String>) -> Result<String, Failure> {
     if let Some(node) = node {
         return Ok(node);
@@ -77,16 +79,16 @@ fn print(level: &api::LogLevelView) {
 fn sentence(level: &api::LogLevelView) -> String {
     let node = &level.node;
     match level.falls_back_ms {
-        0 => format!("{node}: as configured"),
+        0 => format!("{node}: using the configured filter"),
         left => format!(
-            "{node}: for {}, then {} again",
+            "{node}: temporary for {}, then reverts to {}",
             span(left),
             level.configured
         ),
     }
 }
 
-/// Lets a node read its configuration again.
+/// Makes a node reload its configuration and prints the changes.
 pub async fn reload(reach: &Reach, node: Option<String>) -> Result<Exit, Failure> {
     let request = api::ReloadConfigRequest {
         node: named(reach, node).await?,
@@ -113,13 +115,13 @@ fn text(answer: &api::ReloadConfigResponse) -> String {
     let taken = answer
         .taken
         .iter()
-        .map(|change| line("taken over:", change));
+        .map(|change| line("reloaded:", change));
     let waiting = answer
         .waiting
         .iter()
-        .map(|change| line("needs a restart:", change));
+        .map(|change| line("requires restart:", change));
     match answer.taken.is_empty() && answer.waiting.is_empty() {
-        true => format!("{}: nothing differs\n", answer.node),
+        true => format!("{}: no changes\n", answer.node),
         false => taken.chain(waiting).collect(),
     }
 }
@@ -134,11 +136,11 @@ fn faulty(answer: &api::ReloadConfigResponse) -> Failure {
     }
     let node = &answer.node;
     Failure::plain(format!(
-        "{node} goes on with what it has: its configuration has faults"
+        "the new configuration is invalid; {node} is still using the previous one"
     ))
     .with_reason("CONFIG_INVALID")
     .with_exit(Exit::Refused)
-    .with_next("antiphon config check, on the machine of the node")
+    .with_next("antiphon config check, on the node's machine")
 }
 
 #[cfg(test)]
@@ -146,20 +148,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_says_when_the_configured_one_comes_back() {
+    fn temporary_filter_shows_when_it_reverts() {
         let mut level = api::LogLevelView {
             node: "fra-n1".into(),
             filter: "debug".into(),
             configured: "info".into(),
             falls_back_ms: 600_000,
         };
-        assert_eq!(sentence(&level), "fra-n1: for 10 min, then info again");
+        assert_eq!(sentence(&level), "fra-n1: temporary for 10 min, then reverts to info");
         level.falls_back_ms = 0;
-        assert_eq!(sentence(&level), "fra-n1: as configured");
+        assert_eq!(sentence(&level), "fra-n1: using the configured filter");
     }
 
     #[test]
-    fn what_was_taken_over_and_what_waits_are_told_apart() {
+    fn reload_separates_applied_from_restart_only_keys() {
         let change = |key: &str| api::ConfigChange {
             key: key.into(),
             old_value: "1".into(),
@@ -173,11 +175,11 @@ mod tests {
         };
         assert_eq!(
             text(&answer),
-            "taken over: limits.connections 1 -> 2\nneeds a restart: limits.log_segment_mib 1 -> 2\n"
+            "reloaded: limits.connections 1 -> 2\nrequires restart: limits.log_segment_mib 1 -> 2\n"
         );
         answer.taken.clear();
         answer.waiting.clear();
-        assert_eq!(text(&answer), "fra-n1: nothing differs\n");
+        assert_eq!(text(&answer), "fra-n1: no changes\n");
         assert_eq!(faulty(&answer).exit, Exit::Refused);
     }
 }

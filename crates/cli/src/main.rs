@@ -1,6 +1,8 @@
-//! The `antiphon` command.
-//! Promise: data goes to stdout, talk to stderr; the exit code says how it ended (`failure`).
-//! Not here: what a command does (a module each).
+//! The `antiphon` binary: the server and its command-line tools.
+//!
+//! Data goes to stdout, and progress and diagnostics go to stderr. Exit codes are defined in
+//! `error`. `args` defines the command tree, and each command has its own module. The commands in
+//! `local` run or inspect a node on this machine. Most others are API clients.
 
 #[macro_use]
 mod terminal;
@@ -8,6 +10,7 @@ mod terminal;
 mod agent;
 mod archive;
 mod args;
+mod assess;
 mod bench;
 mod cell;
 mod conversation;
@@ -32,6 +35,7 @@ mod shift;
 mod site;
 mod status;
 mod stored;
+mod sums;
 mod table;
 mod verify;
 mod whatif;
@@ -45,14 +49,15 @@ use crate::failure::{Exit, Failure};
 use crate::reach::Reach;
 use crate::terminal::Terminal;
 
-/// A program that operators get has no planted bug, and cannot have one.
+/// Prevents a production binary from being built with mutants (deliberately injected bugs).
 const _: () = assert!(
     !mutants::CAN_BE_PLANTED,
-    "`antiphon` is never built with planted bugs: build `cargo build -p sim --features mutants` alone, and this \
-     program without that feature"
+    "`antiphon` must not be built with the `mutants` feature: run `cargo build -p sim --features \
+     mutants` separately, and build this binary without it"
 );
 
-/// glibc gives memory back to the system after each batch and faults it in again with the next.
+/// Replaces the glibc allocator, which returns memory to the system after each batch and then
+/// page-faults it back in for the next.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -72,7 +77,8 @@ fn main() -> ExitCode {
     code.into()
 }
 
-/// Help and version are answers; a command without its subcommand gets help in place of one.
+/// Handles a command line that clap did not parse into a command. `--help` and `--version` succeed.
+/// A missing subcommand prints the help and exits with a usage error.
 fn unparsed(error: clap::Error, terminal: Terminal) -> Exit {
     use clap::error::ErrorKind;
     if !error.use_stderr() {
@@ -88,7 +94,8 @@ fn unparsed(error: clap::Error, terminal: Terminal) -> Exit {
     failure.exit
 }
 
-/// Commands that start a node build its runtimes themselves; all others are clients.
+/// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
+/// on `client_runtime`.
 fn run(cli: Cli, terminal: Terminal) -> Result<Exit, Failure> {
     match cli.command {
         Command::Dev(args) => local::dev(args, terminal),
@@ -115,7 +122,7 @@ fn client_runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::plain(format!("the runtime does not start: {error}")))
+        .map_err(|error| Failure::plain(format!("failed to start the async runtime: {error}")))
 }
 
 async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
@@ -125,6 +132,7 @@ async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
             status::run(&reach, &args, terminal).await
         }
         Command::Floor(args) => floor::run(args, terminal).await,
+        Command::Intents(args) => assess::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,
         Command::Queue(args) => queue::run(args, terminal).await,
         Command::Agent(args) => agent::run(args, terminal).await,
@@ -132,13 +140,15 @@ async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
         Command::Conversation(args) => conversation::run(args, terminal).await,
         Command::Site(args) => site::run(args, terminal).await,
         Command::Node(args) => node::run(args, terminal).await,
+        Command::Spool(args) => stored::run(args, terminal).await,
         Command::Layout(args) => layout::run(args, terminal).await,
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Bench(args) => bench::run(args, terminal).await,
         Command::Log(args) => log::run(args).await,
-        Command::Report(args) => report::run(args).await,
+        Command::Report(args) => sums::run(args).await,
+        Command::SupportBundle(args) => report::run(args).await,
         Command::Version(args) => version(&args),
         Command::Dev(_)
         | Command::Init(_)
@@ -149,7 +159,7 @@ async fn ask(command: Command, terminal: Terminal) -> Result<Exit, Failure> {
         | Command::Config(_)
         | Command::Whatif(_)
         | Command::Completion(_)
-        | Command::Man(_) => Err(Failure::plain("this command asks no cluster")),
+        | Command::Man(_) => Err(Failure::plain("this command does not connect to a cluster")),
     }
 }
 

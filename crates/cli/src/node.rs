@@ -1,6 +1,8 @@
-//! `antiphon node`: the nodes of the cluster, emptying one, and taking one out for good.
-//! Promise: who takes over which vote is said; an end is only told when the node is out; to stop watching stops nothing.
-//! Not here: whether a node may go, moving its votes (the cluster).
+//! `antiphon node`: lists, drains, resumes and removes nodes.
+//!
+//! The cluster decides whether a node can be removed and replaces it as a voter. The command prints
+//! each replacement and reports success only after the node has left the cluster. Interrupting the
+//! command does not cancel the removal.
 
 use std::time::Duration;
 
@@ -12,11 +14,10 @@ use crate::empty::{self, Kind};
 use crate::failure::{Exit, Failure};
 use crate::json;
 use crate::reach::Reach;
-use crate::stored;
 use crate::table::{columns, indented, or_dash, span};
 use crate::terminal::{Terminal, staff};
 
-/// Pause between two looks at a removal.
+/// The interval between status polls during a removal.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -28,8 +29,6 @@ pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, Failure> {
         NodeCommand::Resume(again) => empty::resume(Kind::Node, again).await,
         NodeCommand::Remove(remove) => take_out(remove, String::new(), terminal).await,
         NodeCommand::Replace { remove, successor } => take_out(remove, successor, terminal).await,
-        NodeCommand::Stored { node, reach } => stored::list(&Reach::of(&reach)?, node).await,
-        NodeCommand::DropStored(args) => stored::let_go(args, terminal).await,
     }
 }
 
@@ -43,17 +42,17 @@ async fn list(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// A row for each node: those that do not answer first.
+/// Renders one row per node, with unreachable nodes first.
 fn rows(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut nodes: Vec<&api::NodeView> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| node.reachable);
     let mut table = columns(&[
-        "NODE", "SITE", "STATE", "LEADS", "VOTES IN", "UP>", "VERSION",
+        "NODE", "SITE", "STATE", "LEADER OF", "VOTER IN", "UPTIME>", "VERSION",
     ]);
     for node in nodes {
         let state = match (node.leaving, node.reachable) {
             (true, _) => terminal.warn("! leaving"),
-            (false, false) => terminal.bad("x no answer"),
+            (false, false) => terminal.bad("x unreachable"),
             (false, true) if node.drained.is_some() => terminal.warn("! draining"),
             (false, true) => terminal.good("o up"),
         };
@@ -79,7 +78,7 @@ fn votes(group: &api::GroupView, node: &str) -> bool {
     members.any(|member| member.voter && member.node == node)
 }
 
-/// The names of the groups for which something holds.
+/// Returns the comma-separated names of the groups that match `predicate`.
 fn groups(status: &api::GetStatusResponse, holds: impl Fn(&api::GroupView) -> bool) -> String {
     let found = status.groups.iter().filter(|group| holds(group));
     let names: Vec<&str> = found.map(|group| group.group.as_str()).collect();
@@ -94,7 +93,7 @@ async fn take_out(
     let reach = Reach::of(&args.act.reach)?;
     let node = &args.node;
     let question =
-        format!("Take node {node} out of the cluster for good? Its id is never used again.");
+        format!("Permanently remove node {node} from the cluster? Its ID can never be reused.");
     terminal.confirm(&question, args.act.yes)?;
     let request = api::RemoveNodeRequest {
         request_id: args.act.once.request_id,
@@ -106,22 +105,22 @@ async fn take_out(
     let leaving = reach.client.operator().remove_node(request).await?;
     for vote in &leaving.votes {
         eprintln!(
-            "{} takes over the vote of {node} in {}",
+            "{} replaces {node} as a voter in {}",
             vote.node, vote.group
         );
     }
     until_out(&reach, std::slice::from_ref(node), (began, args.act.wait)).await?;
     match reach.output {
         Output::Json => json::print("RemoveNodeResponse", &leaving)?,
-        Output::Table => eprintln!("{node} is out of the cluster; its machine can be switched off"),
+        Output::Table => eprintln!("removed {node} from the cluster; its machine is safe to shut down"),
     }
     Ok(Exit::Ok)
 }
 
-/// Waits until the cluster names none of these nodes any more, for so long from when that had begun.
+/// Waits until none of `nodes` is a cluster member.
 ///
 /// # Errors
-/// When some of them are there still.
+/// Returns a timeout error if any of them is still a member `within` after `started`.
 pub async fn until_out(
     reach: &Reach,
     nodes: &[String],
@@ -133,16 +132,17 @@ pub async fn until_out(
             return Ok(());
         }
         if began.elapsed() >= within {
-            let what = format!("{} is not out", left.join(", "));
+            let what = format!("removal of {} is still in progress", left.join(", "));
             return Err(Failure::still_under_way(&what, within)
                 .with_reason("STILL_LEAVING")
-                .with_next("antiphon status, which names whom it waits for"));
+                .with_next("antiphon status, to see which nodes the removal is waiting for"));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
-/// Those of the nodes that the cluster still names. Where nobody answers it may name them all: a leader is being chosen, perhaps.
+/// Returns those of `nodes` that are still cluster members. If the status request fails, for
+/// example during a leader election, returns all of them.
 async fn still_there(reach: &Reach, nodes: &[String]) -> Vec<String> {
     let operator = reach.client.operator();
     let status = operator.get_status(api::GetStatusRequest {}).await;
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_shown_with_where_it_votes_and_that_it_leaves() {
+    fn node_row_shows_voter_groups_and_leaving_state() {
         let node = |name: &str, leaving, reachable| api::NodeView {
             node: name.into(),
             site: name[..3].into(),

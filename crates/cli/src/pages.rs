@@ -1,6 +1,7 @@
-//! `antiphon completion` and `antiphon man`: what is made from the tree of commands.
-//! Promise: every command that can be typed is completed and has a page; nothing is installed.
-//! Not here: the tree (`args`).
+//! `antiphon completion` and `antiphon man`: generate shell completions and man pages.
+//!
+//! Both are generated from the command tree in `args`, so they cover every command. Neither command
+//! installs its output.
 
 use clap::{Command, CommandFactory as _};
 use clap_mangen::Man;
@@ -8,12 +9,12 @@ use clap_mangen::Man;
 use crate::args::{Cli, CompletionArgs, ManArgs};
 use crate::failure::{Exit, Failure};
 
-/// The name of the program, and of the first page.
+/// The name of the program and of its top-level man page.
 const PROGRAM: &str = "antiphon";
-/// What the foot of each page says.
+/// The manual name that appears on each man page.
 const MANUAL: &str = "Antiphon";
 
-/// Prints the script for a shell.
+/// Prints the completion script for a shell.
 pub fn completion(args: &CompletionArgs) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), PROGRAM, &mut script);
@@ -21,7 +22,7 @@ pub fn completion(args: &CompletionArgs) -> Exit {
     Exit::Ok
 }
 
-/// Prints the first page, or writes all of them.
+/// Prints the top-level man page, or writes all pages to `--dir`.
 pub fn man(args: &ManArgs) -> Result<Exit, Failure> {
     let pages = pages(Cli::command())?;
     let Some(folder) = &args.dir else {
@@ -42,17 +43,17 @@ pub fn man(args: &ManArgs) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// A page of the manual.
+/// A rendered man page.
 struct Page {
-    /// `antiphon-floor-diff.1`.
+    /// The file name, such as `antiphon-routing-diff.1`.
     file: String,
-    /// Its text, roff.
+    /// The roff source.
     text: String,
 }
 
-/// A page for the program and each of its commands, the program's first.
+/// Renders the top-level page, followed by one page per subcommand in file name order.
 fn pages(mut program: Command) -> Result<Vec<Page>, Failure> {
-    // Gives each command the whole of its name, `antiphon-floor-diff`.
+    // Building gives each command its full name, such as `antiphon-routing-diff`.
     program.build();
     let mut pages = Vec::new();
     let mut left = vec![program];
@@ -60,7 +61,7 @@ fn pages(mut program: Command) -> Result<Vec<Page>, Failure> {
         let below = command
             .get_subcommands()
             .filter(|below| !below.is_hide_set());
-        // Clap's own `help` has the same tree below it once more.
+        // Clap's built-in `help` subcommand duplicates the whole tree.
         let below = below.filter(|below| below.get_name() != "help");
         left.extend(below.cloned());
         let page = Man::new(command).manual(MANUAL);
@@ -85,7 +86,7 @@ mod tests {
 
     use super::*;
 
-    /// The whole names of all commands, `antiphon floor diff`, with the commands.
+    /// Returns every command with its full name, such as `antiphon routing diff`.
     fn tree() -> Vec<(String, Command)> {
         let mut found = Vec::new();
         let mut left = vec![(PROGRAM.to_owned(), Cli::command())];
@@ -99,18 +100,18 @@ mod tests {
     }
 
     #[test]
-    fn every_command_and_every_argument_says_what_it_is() {
+    fn every_command_and_argument_has_help() {
         for (name, command) in tree() {
-            assert!(command.get_about().is_some(), "{name} says nothing");
+            assert!(command.get_about().is_some(), "{name} has no help text");
             for argument in command.get_arguments() {
                 let said = argument.get_help().is_some();
-                assert!(said, "{name}: {} says nothing", argument.get_id());
+                assert!(said, "{name}: {} has no help text", argument.get_id());
             }
         }
     }
 
     #[test]
-    fn every_command_has_a_page_that_names_its_arguments() {
+    fn every_command_has_man_page_with_its_options() {
         let pages = pages(Cli::command()).unwrap();
         let tree = tree();
         assert_eq!(pages.len(), tree.len());
@@ -156,8 +157,8 @@ mod tests {
     }
 
     #[test]
-    fn bash_offers_each_command_its_own_options_and_none_of_another() {
-        // What bash does when somebody types the words, two dashes and the key for completion.
+    fn bash_completes_only_options_of_current_command() {
+        // Simulate typing a command followed by `--` and pressing Tab.
         let mut typed = script(Shell::Bash);
         typed.push_str(
             "\nask() { COMP_WORDS=(\"$@\" --); COMP_CWORD=$#; COMPREPLY=()\n\
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_made_is_named() {
+    fn error_names_unwritable_directory() {
         let args = ManArgs {
             dir: Some("/dev/null/man".into()),
         };
@@ -204,14 +205,15 @@ mod tests {
         assert!(
             failure
                 .sentence
-                .starts_with("/dev/null/man cannot be written")
+                .starts_with("cannot write /dev/null/man")
         );
         assert_eq!(failure.next.as_deref(), Some("ls -ld /dev/null"));
     }
 
-    /// A default that its own argument refuses is seen only when somebody types the command.
+    /// Catches default values that fail their own parser, which clap only detects when the command
+    /// is run.
     #[test]
-    fn a_command_that_requires_nothing_can_be_typed_alone() {
+    fn commands_without_required_arguments_parse_alone() {
         let free = tree().into_iter().filter(|(_, command)| {
             let requires = command.get_arguments().any(clap::Arg::is_required_set);
             !requires && !command.has_subcommands()
@@ -220,7 +222,7 @@ mod tests {
         assert!(lines.len() > 20, "{lines:?}");
         for line in lines {
             if let Err(error) = Cli::try_parse_from(line.split_whitespace()) {
-                // A group of arguments may require one of them.
+                // An argument group may require one of its members.
                 let missing = clap::error::ErrorKind::MissingRequiredArgument;
                 assert_eq!(error.kind(), missing, "`{line}`: {error}");
             }

@@ -1,21 +1,24 @@
-//! Names by prefix: what is typed may be the beginning of one name and of no other.
-//! Promise: an exact name always means itself; several that fit are named, none is guessed. A conversation is
-//! not changed by what may be the whole id of another one that has gone, nor unasked by less than a whole id.
-//! Not here: what is done with the name.
+//! Resolves queue names, agent names and conversation IDs from unique prefixes.
+//!
+//! An exact match always wins, and an ambiguous prefix is an error that lists the candidates.
+//! Commands that make changes are stricter. With `--yes` they require the full name or ID. They
+//! also never expand a complete conversation ID, because it may refer to a conversation that no
+//! longer exists.
 
 use client::api::{self, ConversationState, ErrorReason};
 
 use crate::failure::{Exit, Failure};
 use crate::reach::Reach;
 
-/// Names that are shown where a prefix fits several.
+/// The maximum number of candidates listed for an ambiguous prefix.
 const SHOWN_MAX: usize = 5;
-/// Conversations asked for at once.
+/// The number of conversations requested per page.
 const PAGE: u32 = 1_000;
-/// Pages of each state that are searched; whoever has more types the whole id.
+/// The maximum number of pages searched per state. Beyond that, the user must give the full ID.
 const PAGES_MAX: usize = 20;
 
-/// The one of `names` that `typed` means; `kind` is the command that lists them.
+/// Returns the one entry of `names` that equals or starts with `input`. `kind` is the command that
+/// lists such names.
 fn meant(kind: &str, typed: &str, names: &[String]) -> Result<String, Failure> {
     if names.iter().any(|name| name == typed) {
         return Ok(typed.to_owned());
@@ -28,7 +31,7 @@ fn meant(kind: &str, typed: &str, names: &[String]) -> Result<String, Failure> {
     let next = format!("antiphon {kind} list");
     match fitting.as_slice() {
         [one] => Ok((*one).to_owned()),
-        [] => Err(Failure::plain(format!("no {kind} begins with {typed}"))
+        [] => Err(Failure::plain(format!("no {kind} matches {typed}"))
             .with_reason(format!("{}_NOT_FOUND", kind.to_uppercase()))
             .with_exit(Exit::Refused)
             .with_next(next)),
@@ -39,13 +42,14 @@ fn meant(kind: &str, typed: &str, names: &[String]) -> Result<String, Failure> {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let sentence = format!("{typed} may be {shown}{more}");
+            let sentence = format!("{typed} is ambiguous; it matches {shown}{more}");
             Err(Failure::usage(sentence).with_next(next))
         }
     }
 }
 
-/// The queue that is meant; nothing typed means none. What is changed without a question is named in full.
+/// Resolves a queue name. Returns the input unchanged if it is empty or the change is unconfirmed
+/// (`--yes`).
 pub async fn queue(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
     if typed.is_empty() || wanted == Wanted::Changing {
         return Ok(typed);
@@ -56,8 +60,8 @@ pub async fn queue(reach: &Reach, typed: String, wanted: Wanted) -> Result<Strin
     meant("queue", &typed, &names)
 }
 
-/// The agent who is meant; nothing typed means none. What is changed without a question is named in full, and so is
-/// everybody while a cell does not answer: the agents whom it knows are not in the list.
+/// Resolves an agent name. Returns the input unchanged if it is empty, if the change is unconfirmed
+/// (`--yes`), or if a cell is unreachable, because the agent list is then incomplete.
 pub async fn agent(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
     if typed.is_empty() || wanted == Wanted::Changing {
         return Ok(typed);
@@ -70,19 +74,19 @@ pub async fn agent(reach: &Reach, typed: String, wanted: Wanted) -> Result<Strin
     meant("agent", &typed, &names)
 }
 
-/// What somebody or something is wanted for.
+/// How a name will be used, which determines whether a prefix is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// To be looked at.
+    /// A read-only command.
     Looking,
-    /// To be changed, after a question that names it.
+    /// A change that follows a prompt showing the resolved name.
     Asking,
-    /// To be changed without a question.
+    /// A change without a prompt.
     Changing,
 }
 
 impl Wanted {
-    /// For an act that was asked for with `--yes`, or without.
+    /// Returns the mode for a change, given whether `--yes` was passed.
     pub fn to_act(yes: bool) -> Self {
         match yes {
             true => Self::Changing,
@@ -90,7 +94,7 @@ impl Wanted {
         }
     }
 
-    /// Whether the beginning of an id may stand for it.
+    /// Returns true if `input` may be expanded as a prefix of a conversation ID.
     fn takes_beginnings(self, typed: &str) -> bool {
         match self {
             Self::Looking => true,
@@ -100,7 +104,8 @@ impl Wanted {
     }
 }
 
-/// Whether it has the form of a whole id, `c1-42`, which is also how `c1-421` begins.
+/// Returns true if `input` has the form of a complete ID, such as `c1-42`. It may still be a prefix
+/// of another ID, such as `c1-421`.
 fn is_whole(typed: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let parts = typed
@@ -109,7 +114,7 @@ fn is_whole(typed: &str) -> bool {
     parts.is_some_and(|(cell, index)| is_number(cell) && is_number(index))
 }
 
-/// The conversation that is meant: one that has not ended before one that has.
+/// Resolves a conversation ID. Open conversations take precedence over ended ones.
 pub async fn conversation(reach: &Reach, typed: String, wanted: Wanted) -> Result<String, Failure> {
     let request = api::GetConversationRequest {
         conversation_id: typed.clone(),
@@ -135,14 +140,14 @@ pub async fn conversation(reach: &Reach, typed: String, wanted: Wanted) -> Resul
         }
     }
     let id = found.meant(&typed)?;
-    eprintln!("{typed} is the beginning of {id} alone");
+    eprintln!("resolved {typed} to {id}");
     Ok(id)
 }
 
 fn not_there(typed: &str) -> Failure {
     let sentence = match is_whole(typed) {
-        true => format!("there is no conversation {typed}"),
-        false => format!("{typed} is no whole id, and only a whole one is changed with --yes"),
+        true => format!("conversation {typed} not found"),
+        false => format!("{typed} is not a full conversation ID, which --yes requires"),
     };
     Failure::plain(sentence)
         .with_reason("CONVERSATION_NOT_FOUND")
@@ -150,28 +155,30 @@ fn not_there(typed: &str) -> Failure {
         .with_next("antiphon conversation list")
 }
 
-/// What was found of those that begin so.
+/// The conversation IDs that match a prefix.
 #[derive(Debug)]
 struct Found {
     ids: Vec<String>,
-    /// No page was left.
+    /// Whether every page was searched.
     all_seen: bool,
 }
 
 impl Found {
-    /// The one that is meant. One that was found is not the only one while there are pages left.
+    /// Returns the unique match. A single match is not known to be unique unless every page was
+    /// searched.
     fn meant(&self, typed: &str) -> Result<String, Failure> {
         if !self.all_seen && self.ids.len() < 2 {
             let seen = PAGE as usize * PAGES_MAX;
             let sentence =
-                format!("there are more than {seen} conversations, so {typed} may be several");
-            return Err(Failure::usage(sentence).with_next("the same command with the whole id"));
+                format!("cannot resolve prefix {typed}: there are more than {seen} conversations to search");
+            return Err(Failure::usage(sentence).with_next("the same command with the full ID"));
         }
         meant("conversation", typed, &self.ids)
     }
 }
 
-/// Conversations in a state, `Unspecified` for all that have not ended, whose ids begin so.
+/// Finds the conversations in `state` whose IDs start with `input`. `Unspecified` selects all open
+/// conversations.
 async fn beginning(reach: &Reach, typed: &str, state: ConversationState) -> Result<Found, Failure> {
     let mut ids = Vec::new();
     let mut page_token = String::new();
@@ -213,20 +220,20 @@ mod tests {
     }
 
     #[test]
-    fn a_beginning_that_fits_one_name_means_it_and_a_whole_name_means_itself() {
+    fn resolves_unique_prefix_and_exact_name() {
         assert_eq!(meant("queue", "ref", &names()).unwrap(), "refunds");
         assert_eq!(meant("queue", "orders", &names()).unwrap(), "orders");
     }
 
     #[test]
-    fn a_beginning_that_fits_several_is_a_usage_error_that_names_them() {
+    fn ambiguous_prefix_lists_candidates() {
         let failure = meant("queue", "or", &names()).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert_eq!(failure.sentence, "or may be orders, orders-vip");
+        assert_eq!(failure.sentence, "or is ambiguous; it matches orders, orders-vip");
     }
 
     #[test]
-    fn a_beginning_that_fits_none_is_refused_with_the_list_to_look_at() {
+    fn unmatched_prefix_suggests_list_command() {
         let failure = meant("agent", "zo", &names()).unwrap_err();
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(failure.reason.as_deref(), Some("AGENT_NOT_FOUND"));
@@ -241,32 +248,32 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_found_is_not_the_only_one_while_pages_are_left() {
+    fn single_match_is_rejected_if_search_is_incomplete() {
         assert_eq!(found(&["c1-421"], true).meant("c1-4").unwrap(), "c1-421");
         for ids in [&["c1-421"][..], &[]] {
             let failure = found(ids, false).meant("c1-4").unwrap_err();
             assert_eq!(failure.exit, Exit::Usage);
-            assert!(failure.sentence.contains("may be several"), "{failure:?}");
+            assert!(failure.sentence.contains("cannot resolve prefix"), "{failure:?}");
         }
         let several = found(&["c1-421", "c1-43"], false).meant("c1-4");
         assert!(several.unwrap_err().sentence.contains("c1-421, c1-43"));
     }
 
     #[test]
-    fn a_whole_id_that_has_gone_is_no_beginning_of_another_that_is_to_be_changed() {
+    fn changes_never_expand_full_conversation_id() {
         for whole in ["c1-42", "c12-0", "c1-4"] {
             assert!(is_whole(whole), "{whole}");
             assert!(Wanted::Looking.takes_beginnings(whole));
             assert!(!Wanted::to_act(false).takes_beginnings(whole), "{whole}");
             assert!(!Wanted::to_act(true).takes_beginnings(whole), "{whole}");
         }
-        for beginning in ["c1-", "c1", "c", "c1-4x", "-4"] {
-            assert!(!is_whole(beginning), "{beginning}");
-            assert!(Wanted::to_act(false).takes_beginnings(beginning));
-            assert!(!Wanted::to_act(true).takes_beginnings(beginning));
+        for prefix in ["c1-", "c1", "c", "c1-4x", "-4"] {
+            assert!(!is_whole(prefix), "{prefix}");
+            assert!(Wanted::to_act(false).takes_beginnings(prefix));
+            assert!(!Wanted::to_act(true).takes_beginnings(prefix));
         }
         let failure = not_there("c1-42");
         assert_eq!(failure.exit, Exit::Refused);
-        assert_eq!(failure.sentence, "there is no conversation c1-42");
+        assert_eq!(failure.sentence, "conversation c1-42 not found");
     }
 }

@@ -1,18 +1,18 @@
-//! How far something is that takes minutes: one line on the terminal, written over as it goes on.
-//! Promise: nothing is written where stderr is no screen; the line is gone before anything else is said.
-//! Not here: what is done meanwhile.
+//! A single-line progress indicator for long-running commands.
+//!
+//! It writes nothing unless stderr is a terminal, and it clears its line when dropped.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::terminal::Terminal;
 
-/// Goes back to the beginning of the line and empties it.
+/// The escape sequence that moves to the start of the line and clears it.
 const ANEW: &str = "\r\x1b[K";
 
 pub struct Progress {
     is_watched: bool,
-    /// What was told last.
+    /// The step that was last displayed.
     step: AtomicU64,
 }
 
@@ -24,7 +24,7 @@ impl Progress {
         }
     }
 
-    /// Says that it has come to a step, unless that was said last. Several threads may.
+    /// Displays `message` unless `step` is already displayed. Safe to call from several threads.
     pub fn tell(&self, step: u64, words: impl FnOnce() -> String) {
         if self.is_watched && self.step.swap(step, Ordering::Relaxed) != step {
             eprint!("{ANEW}{}", words());
@@ -46,8 +46,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_nobody_watches_no_words_are_made() {
+    fn skips_formatting_when_stderr_is_not_a_terminal() {
         let progress = Progress::new(Terminal::plain());
-        progress.tell(1, || panic!("it was made"));
+        progress.tell(1, || panic!("the message must not be formatted"));
     }
 }

@@ -1,6 +1,7 @@
-//! `antiphon queue`: lines of work.
-//! Promise: worst first, as the cluster orders them; a paused one says who paused it and why.
-//! Not here: what a queue requires (the floor plan says).
+//! `antiphon queue`: lists, pauses and resumes queues.
+//!
+//! Queues appear in the order that the cluster returns them, worst first. A paused queue shows
+//! which supervisor paused it and why. Queue requirements are defined in the routing configuration.
 
 use pb::api::v1 as api;
 
@@ -27,7 +28,7 @@ async fn list(reach: &Reach, terminal: Terminal) -> Result<Exit, Failure> {
         Output::Json => json::print("ListQueuesResponse", &listed)?,
         Output::Table => {
             out!("{}", rows(&listed.queues, terminal));
-            eprintln!("at log index {}", listed.applied_index);
+            eprintln!("as of log index {}", listed.applied_index);
         }
     }
     Ok(failure::whole(&listed.missing_cells))
@@ -37,7 +38,7 @@ async fn pause(args: QueueActArgs, terminal: Terminal) -> Result<Exit, Failure> 
     let reach = Reach::of(&args.reach)?;
     let queue = prefix::queue(&reach, args.name, Wanted::to_act(args.yes)).await?;
     terminal.confirm(
-        &format!("Pause queue {queue}? What waits keeps its place and is offered to nobody."),
+        &format!("Pause queue {queue}? Waiting conversations keep their positions but will not be offered."),
         args.yes,
     )?;
     let request = api::PauseQueueRequest {
@@ -56,7 +57,7 @@ async fn pause(args: QueueActArgs, terminal: Terminal) -> Result<Exit, Failure> 
 async fn resume(args: QueueActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let queue = prefix::queue(&reach, args.name, Wanted::to_act(args.yes)).await?;
-    terminal.confirm(&format!("Let queue {queue} go on?"), args.yes)?;
+    terminal.confirm(&format!("Resume queue {queue}?"), args.yes)?;
     let request = api::ResumeQueueRequest {
         queue: queue.clone(),
         staff: staff(),
@@ -70,7 +71,7 @@ async fn resume(args: QueueActArgs, terminal: Terminal) -> Result<Exit, Failure>
     say(&reach, queue).await
 }
 
-/// What became of the queue.
+/// Fetches and prints the state of a queue after it was paused or resumed.
 async fn say(reach: &Reach, queue: String) -> Result<Exit, Failure> {
     let request = api::GetQueueRequest { queue };
     let shown = reach.client.supervisor().get_queue(request).await?;
@@ -79,27 +80,28 @@ async fn say(reach: &Reach, queue: String) -> Result<Exit, Failure> {
         eprintln!("{line}");
     }
     match paused_line(&queue) {
-        Some(line) => eprintln!("{line}; waiting, with their places kept: {}", queue.waiting),
+        Some(line) => eprintln!("{line}; {} waiting, positions preserved", queue.waiting),
         None => eprintln!(
-            "{} goes on; waiting: {}, offered: {}",
+            "{} is running; {} waiting, {} offered",
             queue.queue, queue.waiting, queue.offered
         ),
     }
     Ok(Exit::Ok)
 }
 
-/// Who or what pauses a queue, in a sentence.
+/// Describes which supervisor or configuration paused the queue, or returns `None` if it is not
+/// paused.
 pub fn paused_line(queue: &api::QueueView) -> Option<String> {
     let by_staff = queue.steered.as_ref().filter(|steered| steered.paused);
     match (by_staff, queue.paused_by_plan) {
         (None, false) => None,
-        (None, true) => Some(format!("{} is paused by the floor plan", queue.queue)),
+        (None, true) => Some(format!("{} is paused in the routing configuration", queue.queue)),
         (Some(steered), by_plan) => {
             let since = ago(steered.for_ms);
             let (name, staff) = (&queue.queue, &steered.staff);
             let reason = &steered.reason;
             let too = match by_plan {
-                true => "; the floor plan pauses it too",
+                true => "; it is also paused in the routing configuration",
                 false => "",
             };
             Some(format!("{staff} paused {name} {since}: {reason}{too}"))
@@ -107,31 +109,31 @@ pub fn paused_line(queue: &api::QueueView) -> Option<String> {
     }
 }
 
-/// Whether nobody takes a queue's work, now or after other work, in any cell.
+/// Returns true if no ready agent in any cell serves the queue. Busy agents count as ready.
 fn is_alone(queue: &api::QueueView) -> bool {
     queue.crew.unwrap_or_default().ready == 0
 }
 
-/// That customers wait and nobody takes their work, and why, in a sentence.
+/// Returns a warning with the cause if customers are waiting in a queue that has no ready agents.
 fn alone_line(queue: &api::QueueView) -> Option<String> {
     if queue.waiting == 0 || !is_alone(queue) {
         return None;
     }
-    let wait = counted(queue.waiting.into(), "customer waits", "customers wait");
+    let wait = counted(queue.waiting.into(), "customer is waiting", "customers are waiting");
     let crew = queue.crew.unwrap_or_default();
     let agents = |count: u32, why: &str| {
         (count > 0).then(|| format!("{} {why}", counted(count.into(), "agent", "agents")))
     };
     let reasons = [
         agents(crew.not_ready, "not ready"),
-        agents(crew.silent, "whose clients are silent"),
-        agents(crew.not_responding, "who missed their offers"),
-        agents(crew.off_shift, "at the end of their shift"),
+        agents(crew.silent, "unreachable"),
+        agents(crew.not_responding, "not responding to offers"),
+        agents(crew.off_shift, "at end of shift"),
     ];
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
     let why = match reasons.is_empty() {
-        true => "no agent who may serve them is logged in".to_owned(),
-        false => format!("nobody takes their work: {}", reasons.join(", ")),
+        true => "no eligible agent is logged in".to_owned(),
+        false => format!("no agent is ready: {}", reasons.join(", ")),
     };
     let name = &queue.queue;
     Some(format!(
@@ -139,30 +141,32 @@ fn alone_line(queue: &api::QueueView) -> Option<String> {
     ))
 }
 
-/// That agents' desks may show no offers, in a sentence.
+/// Returns a warning if so many offers expire that agent clients may not be displaying them.
 fn lapse_line(queue: &api::QueueView) -> Option<String> {
     let long = span(queue.offers_lapse_ms?);
     Some(format!(
-        "too many offers of {name} have gone unanswered for {long}: ask agents whether their desks show them",
+        "too many offers in {name} have expired over the last {long}; check that agent clients \
+         are displaying them",
         name = queue.queue
     ))
 }
 
-/// The table of queues, in the order given, and below it what a cell of it cannot say.
+/// Renders the queues in the given order, followed by notes about paused or unstaffed queues and
+/// expiring offers.
 pub fn rows(queues: &[api::QueueView], terminal: Terminal) -> String {
     let mut table = columns(&[
         "QUEUE",
-        "CLASS",
+        "PRIORITY",
         "WAITING>",
-        "LONGEST>",
-        "NEXT WAITS>",
+        "LONGEST WAIT>",
+        "EWT>",
         "OFFERED>",
         "ACTIVE>",
-        "HELD>",
+        "ON HOLD>",
         "WRAP-UP>",
-        "FREE/STAFF>",
-        "BUSY>",
-        "LAST 30 MIN>",
+        "AVAIL/STAFFED>",
+        "OCCUPANCY>",
+        "SERVICE LEVEL (30 MIN)>",
         "STATE",
     ]);
     for queue in queues {
@@ -192,28 +196,29 @@ pub fn rows(queues: &[api::QueueView], terminal: Terminal) -> String {
     lines.fold(indented(&table), |text, line| text + &line)
 }
 
-/// How long whoever comes next is likely to wait: `2 min to 4 min`.
+/// Formats the estimated wait time (EWT) as a range from the median to the 80th percentile, such as
+/// `2 min to 4 min`.
 pub fn expected(wait: Option<api::WaitEstimate>) -> String {
     match wait {
         None => "-".to_owned(),
-        Some(wait) if wait.p80_ms < 1_000 => "at once".to_owned(),
+        Some(wait) if wait.p80_ms < 1_000 => "no wait".to_owned(),
         Some(wait) => format!("{} to {}", span(wait.p50_ms), span(wait.p80_ms)),
     }
 }
 
-/// How busy agents are, in percent.
+/// Formats agent occupancy as a percentage.
 pub fn busy(occupancy: Option<api::Occupancy>) -> String {
-    let busy = occupancy.unwrap_or_default();
-    used(busy.used.into(), busy.units.into())
+    let load = occupancy.unwrap_or_default();
+    used(load.used.into(), load.units.into())
 }
 
-/// A service level with the definition and the time that it is by: `82.6% (4) in 20 s`.
+/// Formats a service level with its threshold, such as `82.6% in 20 s`.
 pub fn measured(level: &api::ServiceLevel) -> String {
     match level.basis_points {
         None => "-".to_owned(),
-        measured => {
-            let (definition, threshold) = (level.definition, level.threshold_ms / 1_000);
-            format!("{} ({definition}) in {threshold} s", percent(measured))
+        points => {
+            let threshold = level.threshold_ms / 1_000;
+            format!("{} in {threshold} s", percent(points))
         }
     }
 }
@@ -226,8 +231,8 @@ fn state(queue: &api::QueueView, level: &api::ServiceLevel, terminal: Terminal) 
     match queue.paused {
         true => terminal.warn("|| paused"),
         _ if queue.out_of_hours => "closed".to_owned(),
-        _ if is_alone(queue) => terminal.bad("x nobody there"),
-        _ if late => terminal.warn("! waits too long"),
+        _ if is_alone(queue) => terminal.bad("x no agents ready"),
+        _ if late => terminal.warn("! long wait"),
         _ if missed => terminal.warn("! below target"),
         _ => terminal.good("ok"),
     }
@@ -257,7 +262,7 @@ mod tests {
         }
     }
 
-    /// A queue with a target of 80 % in 20 s that it meets at present.
+    /// Returns a queue that meets its service level target of 80% in 20 s.
     fn queue() -> api::QueueView {
         api::QueueView {
             queue: "sales".into(),
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_ok_only_while_somebody_is_there_and_nobody_waits_beyond_its_target() {
+    fn queue_is_ok_only_if_staffed_and_within_target() {
         let state = |change: fn(&mut api::QueueView)| {
             let mut queue = queue();
             change(&mut queue);
@@ -281,26 +286,26 @@ mod tests {
         let missed = state(|queue| queue.recent = Some(recent(4_000)));
         assert_eq!(missed, "! below target");
         let late = state(|queue| queue.longest_wait_ms = 20_001);
-        assert_eq!(late, "! waits too long");
+        assert_eq!(late, "! long wait");
         let away = state(|queue| queue.crew = Some(crew(0, 2)));
-        assert_eq!(away, "x nobody there");
+        assert_eq!(away, "x no agents ready");
     }
 
     #[test]
-    fn the_next_wait_is_a_range_and_agents_without_units_are_not_busy() {
+    fn formats_ewt_range_and_occupancy() {
         let wait = |p50_ms, p80_ms| expected(Some(api::WaitEstimate { p50_ms, p80_ms }));
         assert_eq!(expected(None), "-");
-        assert_eq!(wait(0, 0), "at once");
+        assert_eq!(wait(0, 0), "no wait");
         assert_eq!(wait(45_000, 130_000), "45 s to 2 min");
         let share = |used, units| busy(Some(api::Occupancy { used, units }));
         assert_eq!((share(50, 200), share(0, 0)), ("25%".into(), "-".into()));
     }
 
     #[test]
-    fn who_waits_while_nobody_takes_their_work_is_said_below_the_table_with_the_reason() {
+    fn unstaffed_queue_with_waiting_customers_shows_warning() {
         let mut alone = queue();
         alone.crew = Some(crew(0, 0));
-        assert_eq!(alone_line(&alone), None, "nobody waits");
+        assert_eq!(alone_line(&alone), None, "no customers are waiting");
         alone.waiting = 3;
         let last_line = |queue: &api::QueueView| {
             let text = rows(std::slice::from_ref(queue), Terminal::plain());
@@ -308,17 +313,18 @@ mod tests {
         };
         assert_eq!(
             last_line(&alone),
-            "  3 customers wait in sales, and no agent who may serve them is logged in; try: antiphon agent list"
+            "  3 customers are waiting in sales, and no eligible agent is logged in; try: antiphon agent list"
         );
         alone.crew = Some(crew(0, 2));
         assert_eq!(
             last_line(&alone),
-            "  3 customers wait in sales, and nobody takes their work: 2 agents not ready; try: antiphon agent list"
+            "  3 customers are waiting in sales, and no agent is ready: 2 agents not ready; try: \
+             antiphon agent list"
         );
     }
 
     #[test]
-    fn a_paused_queue_says_who_paused_it_since_when_and_why() {
+    fn paused_queue_shows_supervisor_time_and_reason() {
         let steered = api::QueueSteered {
             paused: true,
             staff: "mia".into(),
@@ -337,6 +343,6 @@ mod tests {
         queue.paused_by_plan = true;
         queue.steered.as_mut().unwrap().paused = false;
         let line = paused_line(&queue).unwrap();
-        assert_eq!(line, "sales is paused by the floor plan");
+        assert_eq!(line, "sales is paused in the routing configuration");
     }
 }

@@ -1,6 +1,4 @@
-//! Reaching a cluster: the SDK as the command line uses it.
-//! Promise: one client for one list of addresses.
-//! Not here: what is asked.
+//! Creates the API client that CLI commands use to connect to a cluster.
 
 use std::time::Duration;
 
@@ -9,10 +7,11 @@ use client::{Client, Options};
 use crate::args::{Output, ReachArgs};
 use crate::failure::Failure;
 
-/// A person waits so long for an answer: longer than two elections of the slowest profile take.
+/// The total time allowed for a call, including retries. It exceeds two leader elections under the
+/// slowest timing profile.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A client and the form of its answers.
+/// An API client and the output format that the user selected.
 pub struct Reach {
     pub client: Client,
     pub output: Output,
@@ -27,7 +26,7 @@ impl Reach {
     }
 }
 
-/// A client of the nodes at these addresses.
+/// Creates a client for the nodes at `addresses`.
 pub fn client_of(addresses: &[String]) -> Result<Client, Failure> {
     let options = Options {
         call_budget: PATIENCE,

@@ -1,10 +1,10 @@
-//! `antiphon report save`: what somebody who helps needs to see of a cluster, in one file.
-//! Promise: made over the API alone, so that it works from any machine; what cannot be had is listed in it
-//! with the reason; a file that exists is never written over.
-//! Not here: what ended on days that were (`sums`), a node's own part, which holds no text of a conversation and no secret (`node`).
+//! `antiphon support-bundle`: collects diagnostics from the whole cluster into one file.
+//!
+//! It uses only the API, so it works from any machine. Anything that cannot be collected is listed
+//! in the bundle with the reason. An existing file is never overwritten. Each node assembles its
+//! own files and excludes conversation text and secrets.
 
 mod bundle;
-mod sums;
 
 use std::path::{Path, PathBuf};
 
@@ -13,20 +13,18 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use self::bundle::{Bundle, sum_of};
-use crate::args::{Output, ReportArgs, ReportCommand};
+use crate::args::{Output, SupportBundleArgs};
 use crate::failure::{Exit, Failure};
 use crate::json;
 use crate::reach::Reach;
 use crate::terminal::staff;
 
-/// What is said of its contents in the bundle itself.
-const HOLDS: &str = "names of agents, queues, accounts, nodes and sites; addresses; configuration without \
-                     secrets; log lines without texts of conversations";
+/// A description of the bundle's contents, stored in `meta.json`.
+const HOLDS: &str = "names of agents, queues, accounts, nodes and sites; addresses; configuration without secrets; \
+ logs without conversation text";
 
-pub async fn run(args: ReportArgs) -> Result<Exit, Failure> {
-    let Some(ReportCommand::Save { file, reach }) = args.command else {
-        return sums::run(args.sums).await;
-    };
+pub async fn run(args: SupportBundleArgs) -> Result<Exit, Failure> {
+    let SupportBundleArgs { file, reach } = args;
     let reach = Reach::of(&reach)?;
     let gathered = Gathered::of(&reach).await?;
     let file = file.unwrap_or_else(|| gathered.usual_name());
@@ -35,11 +33,11 @@ pub async fn run(args: ReportArgs) -> Result<Exit, Failure> {
         Output::Json => outln!("{:#}", gathered.told(&file)),
         Output::Table => outln!("{}", file.display()),
     }
-    eprintln!("{written} files, of {} nodes", gathered.parts.len());
+    eprintln!("wrote {written} files from {} nodes", gathered.parts.len());
     for missing in &gathered.missing {
         eprintln!("missing: {} ({})", missing.what, missing.why);
     }
-    eprintln!("it names agents and queues; no text of a conversation and no secret is in it");
+    eprintln!("the bundle includes agent and queue names, but no conversation text or secrets");
     eprintln!("try: tar -tzf {}", file.display());
     Ok(match gathered.missing.is_empty() {
         true => Exit::Ok,
@@ -47,7 +45,7 @@ pub async fn run(args: ReportArgs) -> Result<Exit, Failure> {
     })
 }
 
-/// Something that could not be had.
+/// An item that could not be collected.
 struct Missing {
     what: String,
     why: String,
@@ -62,15 +60,15 @@ impl Missing {
     }
 }
 
-/// What a node says is not in its part.
+/// Returns the items that a node reported as missing from its files.
 fn gaps(part: &api::GetNodeReportResponse) -> impl Iterator<Item = Missing> + '_ {
     part.missing.iter().map(|gap| Missing {
-        what: format!("{} of node {}", gap.what, part.node),
+        what: format!("{} from node {}", gap.what, part.node),
         why: gap.why.clone(),
     })
 }
 
-/// All that the cluster told.
+/// The diagnostics collected from the cluster.
 struct Gathered {
     status: api::GetStatusResponse,
     plan: Option<api::GetFloorPlanResponse>,
@@ -80,7 +78,8 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Asks for everything; without a status there is nothing to report.
+    /// Collects all diagnostics. Only a failed status request is an error. Other failures are
+    /// recorded as missing items.
     async fn of(reach: &Reach) -> Result<Self, Failure> {
         let operator = reach.client.operator();
         let status = operator.get_status(api::GetStatusRequest {}).await?;
@@ -96,10 +95,10 @@ impl Gathered {
             join_all(asked),
         );
         let mut missing = Vec::new();
-        let plan = plan.map_err(|error| missing.push(Missing::of("floor.toml", &error)));
+        let plan = plan.map_err(|error| missing.push(Missing::of("routing.toml", &error)));
         let plan = plan.ok();
         let history =
-            history.map_err(|error| missing.push(Missing::of("floor-history.json", &error)));
+            history.map_err(|error| missing.push(Missing::of("routing-history.json", &error)));
         let history = history.ok();
         let mut parts = Vec::new();
         for (node, answer) in status.nodes.iter().zip(answers) {
@@ -122,7 +121,8 @@ impl Gathered {
         })
     }
 
-    /// The cluster's name is free text: what would not do for a file's name is left out.
+    /// Returns the default file name. The cluster name is free text, so characters that are unsafe
+    /// in a file name are removed.
     fn usual_name(&self) -> PathBuf {
         let is_plain = |letter: &char| letter.is_ascii_alphanumeric() || "-_".contains(*letter);
         let cluster: String = self
@@ -133,7 +133,7 @@ impl Gathered {
             .take(64)
             .collect();
         let seconds = self.status.wall_ms / 1_000;
-        PathBuf::from(format!("antiphon-report-{cluster}-{seconds}.tar.gz"))
+        PathBuf::from(format!("antiphon-support-{cluster}-{seconds}.tar.gz"))
     }
 
     fn bundle(&self) -> Result<Bundle, Failure> {
@@ -141,11 +141,11 @@ impl Gathered {
         bundle.add_json("meta.json", &self.meta());
         bundle.add_json("status.json", &json::of("GetStatusResponse", &self.status)?);
         if let Some(plan) = &self.plan {
-            bundle.add("floor.toml", plan.toml.clone().into_bytes());
+            bundle.add("routing.toml", plan.toml.clone().into_bytes());
         }
         if let Some(history) = &self.history {
             let history = json::of("ListFloorPlansResponse", history)?;
-            bundle.add_json("floor-history.json", &history);
+            bundle.add_json("routing-history.json", &history);
         }
         for part in &self.parts {
             for file in &part.files {
@@ -174,8 +174,8 @@ impl Gathered {
     }
 
     fn missing(&self) -> Vec<Value> {
-        let told = |missing: &Missing| json!({"what": missing.what, "why": missing.why});
-        self.missing.iter().map(told).collect()
+        let entry = |missing: &Missing| json!({"what": missing.what, "why": missing.why});
+        self.missing.iter().map(entry).collect()
     }
 
     fn told(&self, file: &Path) -> Value {
@@ -219,16 +219,16 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_name_has_nothing_that_a_file_must_not_have() {
+    fn default_file_name_omits_unsafe_characters() {
         let name = gathered().usual_name();
         assert_eq!(
             name,
-            Path::new("antiphon-report-acmesupport-1795800000.tar.gz")
+            Path::new("antiphon-support-acmesupport-1795800000.tar.gz")
         );
     }
 
     #[test]
-    fn what_a_node_leaves_out_of_its_part_is_named_with_the_node() {
+    fn missing_node_item_includes_node_name() {
         let gap = api::ReportGap {
             what: "metrics.txt".to_owned(),
             why: "the port did not answer".to_owned(),
@@ -238,13 +238,13 @@ mod tests {
             missing: vec![gap],
             ..Default::default()
         };
-        let told: Vec<_> = gaps(&part).map(|gap| (gap.what, gap.why)).collect();
-        let expected = ("metrics.txt of node fra-n1", "the port did not answer");
-        assert_eq!(told, [(expected.0.to_owned(), expected.1.to_owned())]);
+        let items: Vec<_> = gaps(&part).map(|gap| (gap.what, gap.why)).collect();
+        let expected = ("metrics.txt from node fra-n1", "the port did not answer");
+        assert_eq!(items, [(expected.0.to_owned(), expected.1.to_owned())]);
     }
 
     #[test]
-    fn what_could_not_be_had_is_listed_with_the_reason() {
+    fn missing_items_are_listed_with_reason() {
         let bundle = gathered().bundle().unwrap();
         assert_eq!(
             bundle.names(),

@@ -1,6 +1,7 @@
-//! `antiphon shift`: who works when.
-//! Promise: those who may be called in come first, who has rested longest ahead.
-//! Not here: the hours themselves (the floor plan says), what a shift's end does to work (`domain`).
+//! `antiphon shift`: shows agents' shift status.
+//!
+//! Reserve agents who can be called in are listed first, starting with the most rested. Shifts are
+//! defined in the routing configuration, and the `acd` crate handles the end of a shift.
 
 use std::cmp::Reverse;
 
@@ -27,16 +28,17 @@ pub async fn run(args: ShiftArgs) -> Result<Exit, Failure> {
         Output::Table => {
             out!("{}", rows(&listed));
             let (at, version) = (date::shown(listed.at_wall_ms), listed.plan_version);
-            eprintln!("at {at} (UTC), by version {version} of the floor plan");
+            eprintln!("as of {at} (UTC), routing configuration version {version}");
             if listed.shifts.is_empty() {
-                eprintln!("no agent has a shift or is in reserve; both are keys of [agent.NAME]");
+                eprintln!("no agents have a shift or are in reserve; configure these under [agent.NAME]");
             }
         }
     }
     Ok(Exit::Ok)
 }
 
-/// Who may be called in, the most rested ahead; then all others as they are listed. No shift for a week is the longest rest.
+/// Returns a sort key that puts off-duty reserve agents first, most rested first, and leaves the
+/// others in order. An agent with no shift in the past week counts as the most rested.
 fn called_first(one: &api::ShiftView) -> (bool, Reverse<u64>) {
     let may_be_called = one.reserve && !one.on;
     let rested_ms = one.rested_ms.unwrap_or(u64::MAX);
@@ -52,15 +54,15 @@ fn rows(listed: &api::ListShiftsResponse) -> String {
         "NAME",
         "SITE",
         "SHIFT",
-        "NOW",
+        "STATUS",
         "UNTIL (UTC)",
         "RESTED>",
     ]);
     for one in &listed.shifts {
         let now = match (one.on, one.reserve) {
-            (true, _) => "works",
-            (false, true) => "may be called in",
-            (false, false) => "off",
+            (true, _) => "on shift",
+            (false, true) => "on call",
+            (false, false) => "off shift",
         };
         table.add_row([
             one.agent.clone(),
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_be_called_in_comes_first_and_the_most_rested_ahead() {
+    fn off_duty_reserves_sort_first_by_rest_time() {
         let agent = |agent: &str, on, reserve, rested_ms| api::ShiftView {
             agent: agent.to_owned(),
             on,

@@ -1,7 +1,8 @@
-//! `antiphon site`: the centers, emptying one, and having others take the place of one that is gone.
-//! Promise: a site that is not well comes first; whatever can be done for it is said; a site is only told to be replaced when its
-//! nodes are out.
-//! Not here: waiting until a site is empty (`empty`), who takes over what (the cluster).
+//! `antiphon site`: lists, drains, resumes and replaces sites.
+//!
+//! Unhealthy sites are listed first. The cluster chooses the replacements for a lost site, and the
+//! command reports success only after the old nodes have been removed. Draining is implemented in
+//! `drain`.
 
 use std::time::Duration;
 
@@ -20,11 +21,9 @@ use crate::terminal::{Terminal, staff};
 pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, Failure> {
     match args.command {
         SiteCommand::List { reach } => list(&Reach::of(&reach)?, terminal).await,
-        SiteCommand::Drain { empty, spread } => {
+        SiteCommand::Drain { empty, spread, now } => {
+            let spread = if now { Duration::ZERO } else { spread };
             empty::drain(Kind::Site, empty, spread, terminal).await
-        }
-        SiteCommand::Close(empty) => {
-            empty::drain(Kind::Site, empty, Duration::ZERO, terminal).await
         }
         SiteCommand::Open(again) => empty::resume(Kind::Site, again).await,
         SiteCommand::Replace(lost) => replace(lost, terminal).await,
@@ -62,13 +61,14 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, Fail
     match reach.output {
         Output::Json => json::print("ReplaceSiteResponse", &replaced)?,
         Output::Table => {
-            eprintln!("{site} is replaced; what it led is led there within some minutes")
+            eprintln!("replaced {site}; leadership will move to the replacement within a few minutes")
         }
     }
     Ok(Exit::Ok)
 }
 
-/// Names whom it costs: a node that only starts again at this moment does not answer either.
+/// Builds the confirmation prompt. It names every node that will be removed, because a node that is
+/// only restarting is also unreachable.
 fn question(status: &api::GetStatusResponse, (site, successor): (&str, &str)) -> String {
     let goes = |node: &&api::NodeView| {
         let stays = successor.is_empty() && node.reachable;
@@ -77,22 +77,22 @@ fn question(status: &api::GetStatusResponse, (site, successor): (&str, &str)) ->
     let nodes = status.nodes.iter().filter(goes);
     let nodes: Vec<&str> = nodes.map(|node| node.node.as_str()).collect();
     let nodes = match &nodes[..] {
-        [] => "no node".to_owned(),
+        [] => "no nodes".to_owned(),
         nodes => nodes.join(", "),
     };
     let by = match successor {
         "" => "its other nodes",
         by => by,
     };
-    format!("Take {nodes} out of the cluster for good, and have {by} take over what {site} had?")
+    format!("Permanently remove {nodes} from the cluster and replace {site} with {by}?")
 }
 
-/// Who takes what over, a line each.
+/// Lists each new voter and each cell's new home site, one per line.
 fn told(replaced: &api::ReplaceSiteResponse, successor: &str) -> String {
     let votes = replaced.votes.iter();
-    let votes = votes.map(|vote| format!("{} takes over a vote in {}\n", vote.node, vote.group));
+    let votes = votes.map(|vote| format!("{} becomes a voter in {}\n", vote.node, vote.group));
     let cells = replaced.cells.iter();
-    let cells = cells.map(|cell| format!("{cell} is at home at {successor} from now on\n"));
+    let cells = cells.map(|cell| format!("the home site of {cell} is now {successor}\n"));
     votes.chain(cells).collect()
 }
 
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_asked_reads_which_nodes_go() {
+    fn prompt_lists_nodes_to_remove() {
         let node = |name: &str, reachable| api::NodeView {
             node: name.into(),
             site: name[..3].into(),
@@ -119,16 +119,16 @@ mod tests {
         let asked = |successor| question(&status, ("fra", successor));
         assert_eq!(
             asked(""),
-            "Take fra-n1 out of the cluster for good, and have its other nodes take over what fra had?"
+            "Permanently remove fra-n1 from the cluster and replace fra with its other nodes?"
         );
         assert!(
             asked("lon")
-                .starts_with("Take fra-n1, fra-n2 out of the cluster for good, and have lon ")
+                .starts_with("Permanently remove fra-n1, fra-n2 from the cluster and replace fra with lon?")
         );
     }
 
     #[test]
-    fn whoever_takes_something_over_is_named_with_it() {
+    fn lists_new_voters_and_home_sites() {
         let replaced = api::ReplaceSiteResponse {
             nodes: vec!["fra-n1".into()],
             votes: vec![api::VotePassedOn {
@@ -139,7 +139,7 @@ mod tests {
         };
         assert_eq!(
             told(&replaced, "lon"),
-            "lon-n1 takes over a vote in sha-c1\nfra-c1 is at home at lon from now on\n"
+            "lon-n1 becomes a voter in sha-c1\nthe home site of fra-c1 is now lon\n"
         );
     }
 }

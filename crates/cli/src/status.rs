@@ -1,6 +1,7 @@
-//! `antiphon status`: the whole cluster on one screen.
-//! Promise: the first line after the name says whether anything is to be done; exit 3 when it is.
-//! Not here: how the sections look (`view`).
+//! `antiphon status`: shows the state of the whole cluster on one screen.
+//!
+//! The second line reports overall health, and the exit code is 3 if the cluster needs attention.
+//! `view` renders the sections.
 
 mod kept;
 mod view;
@@ -18,10 +19,10 @@ use crate::json;
 use crate::reach::Reach;
 use crate::terminal::Terminal;
 
-/// Pause between two views of `--watch`.
+/// The interval between refreshes with `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
-/// A view that is older than this must not stand there as if it were the present. The question itself
-/// is asked again for longer.
+/// How long `--watch` waits for a response before it replaces the stale screen with an error. This
+/// is shorter than the client's own retry budget.
 const WATCH_PATIENCE: Duration = Duration::from_secs(3);
 
 pub async fn run(reach: &Reach, args: &StatusArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -43,7 +44,7 @@ pub async fn run(reach: &Reach, args: &StatusArgs, terminal: Terminal) -> Result
     }
 }
 
-/// The answer, or that none has come in time.
+/// Awaits `call` and returns an `UNREACHABLE` error if it does not complete within `timeout`.
 pub async fn in_time<T>(
     patience: Duration,
     asked: impl Future<Output = Result<T, CallError>>,
@@ -52,11 +53,11 @@ pub async fn in_time<T>(
         Ok(answer) => answer.map_err(Failure::from),
         Err(_) => {
             let seconds = patience.as_secs();
-            let failure = Failure::plain(format!("nobody has answered for {seconds} s"));
+            let failure = Failure::plain(format!("no response from any node for {seconds} s"));
             Err(failure
                 .with_reason("UNREACHABLE")
                 .with_exit(Exit::Unreachable)
-                .with_next("wait: it is asked again, or name other nodes with --addr A,B,C"))
+                .with_next("waiting for the automatic retry, or --addr A,B,C to use other nodes"))
         }
     }
 }
@@ -85,10 +86,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_that_gets_no_answer_says_so_instead_of_showing_what_was() {
+    async fn watch_reports_timeout_instead_of_stale_status() {
         let never = std::future::pending::<Result<(), CallError>>();
         let failure = in_time(WATCH_PATIENCE, never).await.unwrap_err();
         assert_eq!(failure.exit, Exit::Unreachable);
-        assert_eq!(failure.sentence, "nobody has answered for 3 s");
+        assert_eq!(failure.sentence, "no response from any node for 3 s");
     }
 }

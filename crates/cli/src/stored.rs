@@ -1,24 +1,33 @@
-//! `antiphon node stored` and `antiphon node drop-stored`: customers' messages that nodes store because they have not got through.
-//! Promise: what is let go was shown and asked about first, is one customer's alone, and goes from every node that answers and has it.
-//! Not here: why a message is refused (its cell decides).
+//! `antiphon spool`: lists and deletes customer messages that nodes have spooled but not yet
+//! delivered.
+//!
+//! A deletion requires confirmation, affects exactly one customer's message, and removes it from
+//! every reachable node that has a copy. The message's cell decides whether to refuse it.
 
 use std::collections::BTreeSet;
 
 use client::CallError;
 use client::api::{self, ErrorReason};
 
-use crate::args::{DropStoredArgs, Output};
+use crate::args::{DropStoredArgs, Output, SpoolArgs, SpoolCommand};
 use crate::failure::{Exit, Failure};
 use crate::json;
 use crate::reach::Reach;
 use crate::table::{columns, indented, or_dash};
 use crate::terminal::{Terminal, staff};
 
-/// Customers that are named where a message may be of several.
+/// The maximum number of customers listed when a message ID is ambiguous.
 const SHOWN_MAX: usize = 5;
 
-/// Lists what one node stores, or each that answers.
-pub async fn list(reach: &Reach, node: Option<String>) -> Result<Exit, Failure> {
+pub async fn run(args: SpoolArgs, terminal: Terminal) -> Result<Exit, Failure> {
+    match args.command {
+        SpoolCommand::List { node, reach } => list(&Reach::of(&reach)?, node).await,
+        SpoolCommand::Drop(args) => let_go(args, terminal).await,
+    }
+}
+
+/// Lists the spooled messages of `node`, or of every reachable node.
+async fn list(reach: &Reach, node: Option<String>) -> Result<Exit, Failure> {
     let (found, silent) = match node {
         Some(node) => (vec![of_node(reach, node).await?], Vec::new()),
         None => of_all(reach).await?,
@@ -34,13 +43,14 @@ pub async fn list(reach: &Reach, node: Option<String>) -> Result<Exit, Failure> 
     Ok(said_silent(&silent))
 }
 
-/// Lets go of one message at every node that has it.
-pub async fn let_go(args: DropStoredArgs, terminal: Terminal) -> Result<Exit, Failure> {
+/// Deletes one spooled message from every reachable node that has it.
+async fn let_go(args: DropStoredArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let (found, silent) = of_all(&reach).await?;
     let (nodes, (account, customer)) = copies(&found, &args)?;
     let question = format!(
-        "Let go of what customer {customer} of account {account} wrote? Nobody will ever read it."
+        "Permanently delete this message from customer {customer} on account {account}? It will \
+         never be delivered."
     );
     terminal.confirm(&question, args.yes)?;
     for node in nodes {
@@ -54,23 +64,23 @@ pub async fn let_go(args: DropStoredArgs, terminal: Terminal) -> Result<Exit, Fa
         let dropped = reach.client.operator().drop_stored_message(request).await?;
         match reach.output {
             Output::Json => json::print_line("DropStoredMessageResponse", &dropped)?,
-            Output::Table if dropped.dropped => eprintln!("{node} has let go of it"),
+            Output::Table if dropped.dropped => eprintln!("deleted from {node}"),
             Output::Table => {
-                eprintln!("{node} does not store it any more: it may have got through")
+                eprintln!("{node} no longer has the message; it may have been delivered")
             }
         }
     }
     Ok(said_silent(&silent))
 }
 
-/// The nodes that store the message that is meant, and its account and customer. Clients make the ids of messages: two customers may
-/// have the same one.
+/// Returns the nodes that have the requested message, and its account and customer. Clients
+/// generate message IDs, so two customers may use the same one.
 fn copies(
     found: &[api::ListStoredMessagesResponse],
     args: &DropStoredArgs,
 ) -> Result<(Vec<String>, (String, String)), Failure> {
-    let is_asked_for = |asked: &Option<String>, name: &str| {
-        asked.as_ref().is_none_or(|asked| asked.as_str() == name)
+    let is_asked_for = |filter: &Option<String>, name: &str| {
+        filter.as_ref().is_none_or(|value| value.as_str() == name)
     };
     let is_meant = |stored: &&api::StoredMessage| {
         stored.message_id == args.message
@@ -89,15 +99,15 @@ fn copies(
     }
     if whose.len() > 1 {
         let names = whose.iter().take(SHOWN_MAX);
-        let names = names.map(|(account, customer)| format!("{customer} of {account}"));
+        let names = names.map(|(account, customer)| format!("{customer} on {account}"));
         let names = names.collect::<Vec<_>>().join(", ");
-        let sentence = format!("several customers have a message {}: {names}", args.message);
+        let sentence = format!("message ID {} matches several customers: {names}", args.message);
         return Err(Failure::usage(sentence)
             .with_next("the same command with --customer CUSTOMER --account ACCOUNT"));
     }
     let Some(whose) = whose.pop_first() else {
-        let sentence = format!("no node that answers stores a message {}", args.message);
-        return Err(Failure::plain(sentence).with_next("antiphon node stored"));
+        let sentence = format!("message {} is not spooled on any reachable node", args.message);
+        return Err(Failure::plain(sentence).with_next("antiphon spool list"));
     };
     Ok((nodes, whose))
 }
@@ -110,7 +120,7 @@ async fn of_node(
     reach.client.operator().list_stored_messages(request).await
 }
 
-/// What a node says, or `None` of one that has fallen silent since it was last heard.
+/// Returns the response, or `None` if the node has become unreachable since the status was fetched.
 fn heard<T>(answer: Result<T, CallError>) -> Result<Option<T>, Failure> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
@@ -121,7 +131,7 @@ fn heard<T>(answer: Result<T, CallError>) -> Result<Option<T>, Failure> {
     }
 }
 
-/// What each node stores, and the nodes that do not answer.
+/// Returns the spooled messages of each reachable node and the names of the unreachable nodes.
 async fn of_all(
     reach: &Reach,
 ) -> Result<(Vec<api::ListStoredMessagesResponse>, Vec<String>), Failure> {
@@ -145,13 +155,14 @@ fn said_silent(silent: &[String]) -> Exit {
     if silent.is_empty() {
         return Exit::Ok;
     }
-    eprintln!("no answer from {}: it may store more", silent.join(", "));
+    eprintln!("results may be incomplete; unreachable nodes: {}", silent.join(", "));
     Exit::Degraded
 }
 
-/// A row for each message; those that were refused first.
+/// Renders one row per message in the order returned, which lists each node's refused messages
+/// first.
 fn rows(found: &[api::ListStoredMessagesResponse]) -> String {
-    let mut table = columns(&["NODE", "MESSAGE", "ACCOUNT", "CUSTOMER", "REFUSED"]);
+    let mut table = columns(&["NODE", "MESSAGE", "ACCOUNT", "CUSTOMER", "REFUSAL"]);
     let mut more = String::new();
     for stored in found {
         for message in &stored.messages {
@@ -177,23 +188,23 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{Cli, Command, NodeCommand};
+    use crate::args::{Cli, Command};
 
     fn asked(rest: &str) -> DropStoredArgs {
-        let line = format!("antiphon node drop-stored {rest}");
-        let Ok(Command::Node(args)) =
+        let line = format!("antiphon spool drop {rest}");
+        let Ok(Command::Spool(args)) =
             Cli::try_parse_from(line.split_whitespace()).map(|cli| cli.command)
         else {
-            panic!("a node was asked for")
+            panic!("expected the spool command")
         };
-        let NodeCommand::DropStored(args) = args.command else {
-            panic!("to let go was asked for")
+        let SpoolCommand::Drop(args) = args.command else {
+            panic!("expected the drop subcommand")
         };
         args
     }
 
     #[test]
-    fn a_message_is_let_go_of_only_where_it_is_clear_whose_it_is() {
+    fn drop_requires_unambiguous_customer() {
         let message = |account: &str, customer: &str| api::StoredMessage {
             message_id: "1".into(),
             account: account.into(),
@@ -223,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_just_fallen_silent_does_not_hide_what_the_others_store() {
+    fn unreachable_node_does_not_fail_listing() {
         let refused = |reason: ErrorReason| {
             let refusal = api::Refusal {
                 reason: reason.into(),
@@ -237,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_message_is_shown_with_its_customer_and_why_it_was_refused() {
+    fn spooled_message_shows_customer_and_refusal() {
         let message = api::StoredMessage {
             message_id: "m-1".into(),
             account: "web-us".into(),

@@ -1,10 +1,12 @@
-//! Tables: columns that line up, and the small forms of time, share and state in them.
-//! Promise: plain text; every cell is readable without colour.
-//! Not here: which rows come first (each command).
+//! Table layout and formatting of durations, percentages and counts.
+//!
+//! The output is plain text, and every cell is readable without color. Each command orders its own
+//! rows.
 
 use comfy_table::{CellAlignment, Table, presets};
 
-/// A table of the given columns; those whose name ends in `>` stand right.
+/// Creates a table with the given column headings. A heading that ends in `>` makes its column
+/// right-aligned.
 pub fn columns(names: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -20,15 +22,15 @@ pub fn columns(names: &[&str]) -> Table {
     table
 }
 
-/// The table as text, each line indented.
+/// Renders a table with every line indented by two spaces.
 pub fn indented(table: &Table) -> String {
     let lines = table.lines();
     lines
-        .map(|line| format!("  {}\n", line.trim_end()))
+        .map(|row| format!("  {}\n", row.trim_end()))
         .collect()
 }
 
-/// `0:38`, `2:05:11`; `-` for zero.
+/// Formats milliseconds as `0:38` or `2:05:11`. Returns `-` for zero.
 pub fn clock(ms: u64) -> String {
     let seconds = ms / 1_000;
     let (hours, minutes, rest) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
@@ -39,7 +41,7 @@ pub fn clock(ms: u64) -> String {
     }
 }
 
-/// `12 s`, `4 min`, `3 h`, `9 d`.
+/// Formats milliseconds in a single unit, such as `12 s`, `4 min`, `3 h` or `9 d`.
 pub fn span(ms: u64) -> String {
     match ms / 1_000 {
         seconds if seconds < 60 => format!("{seconds} s"),
@@ -49,7 +51,7 @@ pub fn span(ms: u64) -> String {
     }
 }
 
-/// `just now`, `4 min ago`.
+/// Formats elapsed milliseconds as `just now` or `4 min ago`.
 pub fn ago(ms: u64) -> String {
     match ms {
         0..1_000 => "just now".to_owned(),
@@ -57,7 +59,8 @@ pub fn ago(ms: u64) -> String {
     }
 }
 
-/// How long ago a UTC day was, counted from 1970-01-01: `today`, `1 day ago`; `-` for none, which is 0.
+/// Formats a UTC day, counted from 1970-01-01, relative to now: `today` or `1 day ago`. Returns `-`
+/// for 0, which means unset.
 pub fn days_ago(day: u32, now_ms: u64) -> String {
     if day == 0 {
         return "-".to_owned();
@@ -69,7 +72,7 @@ pub fn days_ago(day: u32, now_ms: u64) -> String {
     }
 }
 
-/// `91.2%`; `-` when there was no case.
+/// Formats basis points as a percentage, such as `91.2%`. Returns `-` for `None`.
 pub fn percent(basis_points: Option<u32>) -> String {
     match basis_points {
         Some(points) => format!("{}.{}%", points / 100, points % 100 / 10),
@@ -77,13 +80,13 @@ pub fn percent(basis_points: Option<u32>) -> String {
     }
 }
 
-/// How much of something is used: `75%`; `-` where there is nothing to use.
-pub fn used(used: u64, of: u64) -> String {
-    let share = (100 * used).checked_div(of);
+/// Formats `part` as a whole percentage of `total`, such as `75%`. Returns `-` if `total` is zero.
+pub fn used(part: u64, total: u64) -> String {
+    let share = (100 * part).checked_div(total);
     share.map_or_else(|| "-".to_owned(), |share| format!("{share}%"))
 }
 
-/// Digits in groups of three: `1 204 331`.
+/// Formats a number with its digits in groups of three, such as `1 204 331`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let groups: Vec<&str> = digits
@@ -95,32 +98,33 @@ pub fn grouped(number: u64) -> String {
     groups.join(" ")
 }
 
-/// `1 node`, `1 204 nodes`: a number with the word that goes with it.
+/// Formats a count with the singular or plural noun, such as `1 node` or `1 204 nodes`.
 pub fn counted(number: u64, one: &str, many: &str) -> String {
     let word = if number == 1 { one } else { many };
     format!("{} {word}", grouped(number))
 }
 
-/// What somebody wrote, in one line: nothing of it commands the terminal or looks like another line.
+/// Replaces control characters with spaces, so that untrusted text cannot inject terminal escape
+/// sequences or fake output lines.
 pub fn line(text: &str) -> String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     text.chars().map(plain).collect()
 }
 
-/// Text in one line of at most `width` characters.
+/// Sanitizes `text` and truncates it to at most `width` characters.
 pub fn short(text: &str, width: usize) -> String {
-    let line = line(text);
-    match line.chars().count() > width {
-        true => line
+    let clean = line(text);
+    match clean.chars().count() > width {
+        true => clean
             .chars()
             .take(width.saturating_sub(1))
             .chain(['…'])
             .collect(),
-        false => line,
+        false => clean,
     }
 }
 
-/// `-` for nothing.
+/// Returns `text`, or `-` if it is empty.
 pub fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
@@ -130,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_shares_and_numbers_have_one_form_each() {
+    fn formats_durations_percentages_and_counts() {
         assert_eq!(
             [0, 9_999, 65_000, 7_511_000].map(clock),
             ["-", "0:09", "1:05", "2:05:11"]
@@ -153,13 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_cut_between_characters() {
+    fn truncates_on_character_boundaries() {
         assert_eq!(short("退款多久到账", 4), "退款多…");
         assert_eq!(short("a\nb", 4), "a b");
     }
 
     #[test]
-    fn columns_line_up_and_numbers_stand_right() {
+    fn aligns_columns_and_right_aligns_numbers() {
         let mut table = columns(&["QUEUE", "WAITING>"]);
         table.add_row(["refunds", "12"]);
         table.add_row(["x", "7"]);

@@ -1,13 +1,13 @@
-//! The terminal: colours, questions, whether anybody looks.
-//! Promise: colour adds to words and shapes and never stands alone; `NO_COLOR` and pipes get none,
-//! each stream by itself.
-//! Not here: tables (`table`).
+//! Terminal output: colors, confirmation prompts and TTY detection.
+//!
+//! Color is never the only way that information is conveyed. It is disabled by `NO_COLOR`, and
+//! separately for stdout and stderr when they are not terminals. Tables are in `table`.
 
 use std::io::{IsTerminal as _, Write as _};
 
 use crate::failure::{Exit, Failure};
 
-/// Writes data to stdout. A reader that has gone (`| head`) ends the process in peace.
+/// Writes to stdout. Exits successfully if the reader has closed the pipe, as `| head` does.
 pub fn put(text: std::fmt::Arguments<'_>) {
     let mut stdout = std::io::stdout().lock();
     let written = stdout.write_fmt(text).and_then(|()| stdout.flush());
@@ -15,13 +15,13 @@ pub fn put(text: std::fmt::Arguments<'_>) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
-            eprintln!("error: the output cannot be written: {error}");
+            eprintln!("error: cannot write to stdout: {error}");
             std::process::exit(Exit::Error as i32);
         }
     }
 }
 
-/// Writes to stdout without a line's end.
+/// Writes to stdout without a trailing newline.
 macro_rules! out {
     ($($text:tt)*) => { $crate::terminal::put(format_args!($($text)*)) };
 }
@@ -31,7 +31,7 @@ macro_rules! outln {
     ($($text:tt)*) => { $crate::terminal::put(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// Which streams are screens.
+/// Which standard streams are terminals.
 #[derive(Clone, Copy, Default)]
 struct Screens {
     stdin: bool,
@@ -39,24 +39,24 @@ struct Screens {
     stderr: bool,
 }
 
-/// What stdout and stderr are connected to.
+/// The capabilities of the process's standard streams.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
     coloured: bool,
     coloured_talk: bool,
-    /// Somebody can answer a question.
+    /// Whether a user can answer prompts.
     pub interactive: bool,
-    /// Stdout is a screen that can be cleared.
+    /// Whether stdout is a terminal that can be cleared.
     pub screen: bool,
-    /// Stderr is a screen on which a line can be written over.
+    /// Whether stderr is a terminal on which a progress line can be redrawn.
     pub watched: bool,
 }
 
 impl Terminal {
-    /// As this process finds it.
+    /// Detects the capabilities of the current process's streams.
     #[allow(
         clippy::disallowed_methods,
-        reason = "the command line reads the environment"
+        reason = "the CLI may read environment variables"
     )]
     pub fn of_process() -> Self {
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -83,7 +83,7 @@ impl Terminal {
         }
     }
 
-    /// The same for what goes to stderr.
+    /// Returns a copy that uses the color setting of stderr.
     pub fn talk(self) -> Self {
         Self {
             coloured: self.coloured_talk,
@@ -91,7 +91,7 @@ impl Terminal {
         }
     }
 
-    /// Neither colour nor anybody there.
+    /// Returns a non-interactive terminal without color.
     #[cfg(test)]
     pub fn plain() -> Self {
         Self::of(Screens::default(), false)
@@ -120,13 +120,14 @@ impl Terminal {
         self.paint("1", text)
     }
 
-    /// Asks for a yes before something is changed; `given` is `--yes`.
+    /// Prompts for confirmation before a change, unless `assume_yes` (`--yes`) is set. Fails if the
+    /// user declines or the session is not interactive.
     pub fn confirm(self, question: &str, given: bool) -> Result<(), Failure> {
         if given {
             return Ok(());
         }
         if !self.interactive {
-            let failure = Failure::usage("this changes the cluster and nobody is there to ask");
+            let failure = Failure::usage("this change requires confirmation, but the session is not interactive");
             return Err(failure
                 .with_reason("NOT_CONFIRMED")
                 .with_next("the same command with --yes"));
@@ -137,18 +138,19 @@ impl Terminal {
         std::io::stdin().read_line(&mut answer)?;
         match answer.trim().to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Failure::plain("nothing was changed")
+            _ => Err(Failure::plain("canceled; nothing was changed")
                 .with_reason("NOT_CONFIRMED")
-                .with_next("the same command, and y")),
+                .with_next("the same command, and answer y")),
         }
     }
 
-    /// Asks the same of a person alone: a script means what it says, and one command takes it back.
+    /// Prompts for confirmation only in an interactive session. Use this for changes that one
+    /// command can undo.
     pub fn ask(self, question: &str, given: bool) -> Result<(), Failure> {
         self.confirm(question, given || !self.interactive)
     }
 
-    /// Clears the screen before a repeated view.
+    /// Clears the screen before a refresh, if stdout is a terminal.
     pub fn clear(self) {
         if self.screen {
             out!("\x1b[H\x1b[2J");
@@ -156,10 +158,10 @@ impl Terminal {
     }
 }
 
-/// Who sits here, for the record of a change.
+/// Returns the user name to record with a change: `$USER`, or `operator` if it is unset.
 #[allow(
     clippy::disallowed_methods,
-    reason = "the command line reads the environment"
+    reason = "the CLI may read environment variables"
 )]
 pub fn staff() -> String {
     std::env::var("USER").unwrap_or_else(|_| "operator".to_owned())
@@ -170,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_colour_the_words_are_the_same() {
+    fn color_does_not_change_text() {
         assert_eq!(Terminal::plain().bad("DOWN"), "DOWN");
         let coloured = Terminal {
             coloured: true,
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn each_stream_has_colour_by_itself_and_no_color_takes_it_from_both() {
+    fn color_is_per_stream_and_disabled_by_no_color() {
         let coloured = |stdout, stderr, plain| {
             let screens = Screens {
                 stdin: true,
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_terminal_a_change_needs_yes() {
+    fn non_interactive_change_requires_yes() {
         let refused = Terminal::plain().confirm("Sure?", false).unwrap_err();
         assert_eq!(refused.exit, Exit::Usage);
         assert!(Terminal::plain().confirm("Sure?", true).is_ok());

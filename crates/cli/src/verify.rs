@@ -1,7 +1,8 @@
-//! `antiphon verify`: a proof of what is stored and of what is served.
-//! Promise: exit 0 only when every rule held on all that was read; 1 names the first thing that did
-//! not, 3 the replicas that could not be asked.
-//! Not here: the proof itself (`node`).
+//! `antiphon verify`: verifies a data directory, or the replicas of a running cluster.
+//!
+//! The exit status is 0 only if all data that was read satisfies every invariant. It is 1 if there
+//! is a violation, and the error names the first one. It is 3 if some replicas could not be
+//! verified, and the error lists them. The checks are implemented in the `verify` crate.
 
 mod journal;
 
@@ -21,14 +22,15 @@ use crate::reach::Reach;
 use crate::table::{columns, grouped, indented, or_dash, span};
 use crate::terminal::Terminal;
 
-/// Pause between two questions about proofs that run.
+/// Interval between polls of a running verification.
 const ASK_EVERY: Duration = Duration::from_millis(300);
-/// A node that makes another proof is waited for so many questions: ten minutes.
+/// Maximum number of polls while a replica is still verifying or is busy with another verification.
+/// This amounts to ten minutes.
 const BUSY_ASKS_MAX: u32 = 2_000;
-/// Characters of a hash that are shown.
+/// Number of leading hash characters to display.
 const HASH_CHARS: usize = 12;
 
-/// Proves a data directory on this machine.
+/// Verifies a data directory on this machine.
 pub fn directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let dir = args.data.as_deref().unwrap_or_else(|| Path::new("."));
     let production = node::production(Threads::default())?;
@@ -55,14 +57,14 @@ pub fn directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure>
     }
     match broken(proofs) {
         None if proofs.is_empty() => Err(Failure::plain(
-            "the log is empty: there is nothing to prove",
+            "the log is empty, so there is nothing to verify",
         )),
         None => journal::failure(&proof.journal).map_or(Ok(Exit::Ok), Err),
         Some(broken) => Err(broken),
     }
 }
 
-/// The first thing that does not hold in a directory.
+/// Returns the first violation in a data directory as a CLI failure, if there is one.
 pub fn broken(proofs: &[GroupProof]) -> Option<Failure> {
     let sentence = proofs.iter().find_map(|proof| {
         let breach = proof.breach.as_ref()?;
@@ -72,7 +74,7 @@ pub fn broken(proofs: &[GroupProof]) -> Option<Failure> {
     })?;
     let failure = Failure::plain(sentence).with_reason("VERIFY_FAILED");
     Some(failure.with_next(
-        "keep this directory aside; a healthy replica has the cell: antiphon verify --addr HOST:PORT",
+        "set this directory aside and check the cell's other replicas: antiphon verify --addr HOST:PORT",
     ))
 }
 
@@ -143,15 +145,15 @@ fn directory_rows(proofs: &[GroupProof], terminal: Terminal) -> String {
         "MESSAGES>",
         "SPAN>",
         "CHECKPOINTS>",
-        "PER S>",
-        "LOG c",
-        "MACHINE h",
+        "ENTRIES/S>",
+        "LOG HASH",
+        "MACHINE HASH",
         "RESULT",
     ]);
     let mut notes = String::new();
     for proof in proofs {
         let result = match &proof.breach {
-            None => terminal.good("o holds"),
+            None => terminal.good("o ok"),
             Some(breach) => terminal.bad(&format!("x at {}", grouped(breach.index))),
         };
         table.add_row([
@@ -172,7 +174,7 @@ fn directory_rows(proofs: &[GroupProof], terminal: Terminal) -> String {
             let skipped: Vec<String> = proof.skipped.iter().copied().map(grouped).collect();
             let name = name_of(proof.group);
             notes.push_str(&format!(
-                "{name}: passed over as operators said: {}\n",
+                "{name}: entries skipped by an operator: {}\n",
                 skipped.join(", ")
             ));
         }
@@ -191,7 +193,7 @@ fn short(hash: &str) -> String {
     or_dash(hash.get(..HASH_CHARS).unwrap_or(hash))
 }
 
-/// Has every replica of the cells proven by its own node.
+/// Verifies every replica of the selected cells. Each node verifies its own replica.
 pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let operator = reach.client.operator();
@@ -200,7 +202,7 @@ pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure>
         None => {
             let status = operator.get_status(api::GetStatusRequest {}).await?;
             for gone in &status.given_up {
-                eprintln!("{}: given up, so that there is nothing to prove", gone.cell);
+                eprintln!("{}: skipped because the cell was abandoned", gone.cell);
             }
             cells_of(&status)
         }
@@ -223,7 +225,8 @@ pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, Failure>
     all_judged(&proofs)
 }
 
-/// The cells that a status names: all groups but the one that the API does not prove.
+/// Returns the names of all cells in `status`. The control group is excluded because the API does
+/// not verify it.
 fn cells_of(status: &api::GetStatusResponse) -> Vec<String> {
     let cells = status.groups.iter().map(|group| &group.group);
     cells
@@ -232,7 +235,8 @@ fn cells_of(status: &api::GetStatusResponse) -> Vec<String> {
         .collect()
 }
 
-/// Asks until no replica's proof runs any more.
+/// Starts a verification of `cell` and polls until every replica has finished, or `MAX_POLLS` is
+/// reached.
 async fn prove(operator: &Operator, cell: &str) -> Result<api::VerifyCellResponse, Failure> {
     let mut request = api::VerifyCellRequest {
         cell: cell.to_owned(),
@@ -255,7 +259,7 @@ async fn prove(operator: &Operator, cell: &str) -> Result<api::VerifyCellRespons
     }
 }
 
-/// The proofs of all cells by their names.
+/// Returns the results as JSON, keyed by cell name.
 fn cells_json(proofs: &[(String, api::VerifyCellResponse)]) -> Result<serde_json::Value, Failure> {
     let mut cells = serde_json::Map::new();
     for (cell, proven) in proofs {
@@ -264,10 +268,11 @@ fn cells_json(proofs: &[(String, api::VerifyCellResponse)]) -> Result<serde_json
     Ok(serde_json::json!({ "cells": cells }))
 }
 
-/// What the proofs of all cells say: what does not hold comes before what was not proven.
+/// Combines the results of all cells into an exit status. A violation takes precedence over an
+/// incomplete verification.
 fn all_judged(proofs: &[(String, api::VerifyCellResponse)]) -> Result<Exit, Failure> {
     if proofs.is_empty() {
-        let failure = Failure::plain("no cell is known: nothing was proven");
+        let failure = Failure::plain("the cluster reported no cells, so nothing was verified");
         return Err(failure
             .with_exit(Exit::Degraded)
             .with_next("antiphon status"));
@@ -293,20 +298,20 @@ fn replica_rows(proven: &api::VerifyCellResponse, terminal: Terminal) -> String 
         "CONVERSATIONS>",
         "MESSAGES>",
         "CHECKPOINTS>",
-        "PER S>",
-        "LOG c",
-        "MACHINE h",
-        "STATE",
+        "ENTRIES/S>",
+        "LOG HASH",
+        "MACHINE HASH",
+        "STATE HASH",
         "RESULT",
     ]);
     let mut problems = String::new();
     for replica in &proven.replicas {
         let result = match replica.state() {
-            State::Done => terminal.good("o holds"),
+            State::Done => terminal.good("o ok"),
             State::Broken => terminal.bad(&format!("x at {}", grouped(replica.breach_index))),
-            State::Failed => terminal.warn("! not proven"),
-            State::Unreachable | State::Unspecified => terminal.warn("? no answer"),
-            State::Busy | State::Running => terminal.warn("? not done"),
+            State::Failed => terminal.warn("! not verified"),
+            State::Unreachable | State::Unspecified => terminal.warn("? unreachable"),
+            State::Busy | State::Running => terminal.warn("? unfinished"),
         };
         table.add_row([
             replica.node.clone(),
@@ -327,7 +332,8 @@ fn replica_rows(proven: &api::VerifyCellResponse, terminal: Terminal) -> String 
     format!("{}{problems}", indented(&table))
 }
 
-/// What the proofs together say.
+/// Evaluates one cell's results. Fails if a replica has a violation, two replicas have different
+/// hashes, or a replica was not verified.
 fn judged(proven: &api::VerifyCellResponse) -> Result<Exit, Failure> {
     let failed = |sentence: String| Failure::plain(sentence).with_reason("VERIFY_FAILED");
     let broken = proven
@@ -368,7 +374,7 @@ fn judged(proven: &api::VerifyCellResponse) -> Result<Exit, Failure> {
     if silent.is_empty() && first.is_some() {
         return Ok(Exit::Ok);
     }
-    let sentence = format!("not proven: {}", silent.join(", "));
+    let sentence = format!("not verified: {}", silent.join(", "));
     Err(Failure::plain(sentence)
         .with_exit(Exit::Degraded)
         .with_next("antiphon status"))
@@ -393,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_agree_are_proven_and_one_that_differs_or_is_silent_is_not() {
+    fn passes_only_if_all_replicas_respond_and_agree() {
         let done = |node: &str| replica(node, State::Done, "aa");
         assert_eq!(exit(vec![done("a"), done("b"), done("c")]), Exit::Ok);
         let other = replica("c", State::Done, "bb");
@@ -409,7 +415,7 @@ mod tests {
         assert_eq!(exit(Vec::new()), Exit::Degraded);
     }
     #[test]
-    fn every_cell_is_proven_and_what_does_not_hold_comes_first() {
+    fn verifies_all_cells_and_reports_violations_first() {
         let group = |name: &str| api::GroupView {
             group: name.into(),
             ..Default::default()
@@ -436,7 +442,7 @@ mod tests {
         let (exit, sentence) = judged(&[silent.clone(), west]);
         assert_eq!(
             (exit, &sentence[..]),
-            (Exit::Degraded, "main: not proven: b")
+            (Exit::Degraded, "main: not verified: b")
         );
         let (exit, sentence) = judged(&[silent, of("west", State::Broken)]);
         assert_eq!(exit, Exit::Error);

@@ -1,7 +1,9 @@
-//! `antiphon whatif`: past days played again with another floor plan.
-//! Promise: what was read holds (`verify`) and lacks no cell, or there is no answer; how near playing again comes to what
-//! was stands beside it.
-//! Not here: reading the directory (`node`), playing (`rehearsal`).
+//! `antiphon whatif`: simulates past traffic under a different routing configuration.
+//!
+//! The command gives a result only if the data passes the checks of `verify` and includes every
+//! cell. It also simulates the original configuration, which shows how closely the simulation
+//! matches the actual history. The `verify` crate reads the data directories, and the `whatif`
+//! crate runs the simulation.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -24,7 +26,7 @@ use crate::table::{clock, columns, counted, grouped, indented, percent};
 use crate::terminal::Terminal;
 use crate::verify;
 
-/// The log is told of by the hour, in milliseconds.
+/// One hour in milliseconds. Progress is reported once per hour of log time.
 const HOUR_MS: u64 = 3_600_000;
 
 pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -35,7 +37,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let changed = plan(&text).map_err(|error| no_answer(args, &[], &error))?;
     let to_ms = args.to.unwrap_or_else(|| SystemClock.now_ms());
     if to_ms <= args.from {
-        return Err(Failure::usage("--to is not after --from"));
+        return Err(Failure::usage("--to must be later than --from"));
     }
     let dirs = directories(args)?;
     let progress = Progress::new(terminal);
@@ -47,7 +49,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, Failure> {
     };
     let whole = recorder.counted();
     let late = Some(whole.start).filter(|begins| *begins > args.from);
-    let tell = |done| progress.tell(done, || format!("playing both floors: {done} %"));
+    let tell = |done| progress.tell(done, || format!("simulating both configurations: {done}%"));
     let answer = ask_telling(&recorder, changed, (links, &tell));
     drop(progress);
     let answer = answer.map_err(|error| match late {
@@ -72,7 +74,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// What the figures are of, and what is not in them.
+/// Returns notes on what the results cover and what they omit.
 fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<String> {
     let whole = recorder.counted();
     let (from, to) = (date::shown(whole.start), date::shown(whole.end));
@@ -84,33 +86,33 @@ fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<Strin
             counted(answer.customers, "customer", "customers"),
             counted(answer.agents as u64, "agent", "agents"),
         ),
-        format!("{offers} offers of the log were made again, each as it was"),
+        format!("{offers} logged offers were recomputed, and all matched"),
     ];
     if decisions.choices > 0 {
         remarks.push(choices(&decisions));
     }
     if whole.start > asked.start {
-        let reach = "log and journal of some cell reach back to";
-        remarks.push(format!("{reach} {from} only: who came earlier is left out"));
+        let reach = "the log and journal of at least one cell start at";
+        remarks.push(format!("{reach} {from}; earlier arrivals are excluded"));
     }
     if whole.end < asked.end {
-        let reach = "not every cell was read beyond";
-        remarks.push(format!("{reach} {to}: who came later is left out"));
+        let reach = "the data of at least one cell ends at";
+        remarks.push(format!("{reach} {to}; later arrivals are excluded"));
     }
     if answer.plan_changes > 0 {
         let plans = counted(
             answer.plan_changes as u64,
-            "other floor plan",
-            "other floor plans",
+            "routing configuration change",
+            "routing configuration changes",
         );
         remarks.push(format!(
-            "{plans} came into force in that time: all of it was played again with the last one"
+            "{plans} occurred in this period; the baseline uses the last configuration throughout"
         ));
     }
     if answer.by_bots > 0 {
         let alone = counted(answer.by_bots, "conversation", "conversations");
         remarks.push(format!(
-            "{alone} that a bot had alone are not played: they came to no line"
+            "excluded {alone} that a bot handled without queueing"
         ));
     }
     if let Some((first, more)) = answer.never_there.split_first() {
@@ -119,17 +121,17 @@ fn remarks(recorder: &Recorder, answer: &Answer, asked: Range<u64>) -> Vec<Strin
             more => format!(" and {more} more"),
         };
         remarks.push(format!(
-            "new in the plan and without a shift, so that they are never there: {first}{more}"
+            "new agents without a shift, who never sign in during the simulation: {first}{more}"
         ));
     }
     if answer.without_older {
-        let rows = "rows of the intake table ask what customers came for more than a week before";
-        remarks.push(format!("{rows}: that is not known here"));
+        let rows = "some intake rules depend on customer history older than one week";
+        remarks.push(format!("{rows}, which is not available to the simulation"));
     }
     remarks
 }
 
-/// The directories that were named, or else that of the configuration.
+/// Returns the directories given with `--data`, or else the configured data directory.
 fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, Failure> {
     match args.data.is_empty() {
         true => Ok(vec![local::data_dir(args.config.as_deref())?]),
@@ -137,7 +139,8 @@ fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, Failure> {
     }
 }
 
-/// What the directories of these nodes tell together. Each cell is applied from one of them.
+/// Replays and verifies the data directories, and merges their recorded history. Each cell is read
+/// from exactly one directory.
 fn read(dirs: &[PathBuf], asked: Range<u64>, progress: &Progress) -> Result<Recorder, Failure> {
     let production = node::production(Threads::default())?;
     let mut opened = Vec::new();
@@ -156,7 +159,7 @@ fn read(dirs: &[PathBuf], asked: Range<u64>, progress: &Progress) -> Result<Reco
             production.block_on(directory.replay(&wanted, &mut |cell, entry, applied| {
                 progress.tell(entry.wall_ms / HOUR_MS, || {
                     let at = date::shown(entry.wall_ms);
-                    format!("applying the log of {}: {at}", dir.display())
+                    format!("replaying the log of {}: {at}", dir.display())
                 });
                 recorder.hear(cell, entry, applied);
             }));
@@ -170,7 +173,7 @@ fn read(dirs: &[PathBuf], asked: Range<u64>, progress: &Progress) -> Result<Reco
         let joined = all.join(recorder);
         joined.map_err(|error| {
             Failure::usage(format!("{}: {error}", dir.display()))
-                .with_next("the same command with directories of one cluster")
+                .with_next("the same command with directories that all belong to one cluster")
         })?;
     }
     Ok(all)
@@ -180,40 +183,45 @@ fn unreadable(error: &VerifyError) -> Failure {
     match error {
         VerifyError::InUse { path } => {
             let dir = path.display();
-            Failure::plain(format!("the data directory {dir} is in use: its node runs"))
+            Failure::plain(format!("the data directory {dir} is in use by a running node"))
                 .with_exit(Exit::Refused)
                 .with_next(format!(
                     "cp -r {dir} COPY, then the same command with --data COPY"
                 ))
         }
         VerifyError::NotThere { .. } => verify::unreadable(error).with_next(
-            "the same command with --data DIR, the data directory of a node or a copy of one",
+            "the same command with --data DIR, where DIR is a node's data directory or a copy of one",
         ),
         _ => verify::unreadable(error),
     }
 }
 
-/// Whether what was known then leads to the same cells again.
+/// Describes whether recomputing the cross-cell routing decisions from their logged inputs selects
+/// the same cells.
 fn choices(decisions: &Decisions) -> String {
     let made = counted(decisions.choices, "choice", "choices");
-    let made = format!("{made} of another cell made again from what was known then");
+    let made = format!("{made} of remote cell recomputed from the logged inputs");
     match decisions.choices_otherwise {
-        0 => format!("{made}, each as it was"),
+        0 => format!("{made}, and all matched"),
         some => format!(
-            "{made}, {} otherwise: this program compares cells by other rules than the one that chose",
+            "{made}, and {} differed: this version ranks cells differently from the version that \
+             wrote the log",
             grouped(some)
         ),
     }
 }
 
-/// The beginning of a cell's log is gone, and with it the state from which its journal could be applied.
+/// Returns the failure for a period that predates the replayable history. Without the start of a
+/// cell's log, there is no initial state to apply its journal to.
 fn too_old(late_ms: u64) -> Failure {
     let reaches = date::shown(late_ms);
     let sentence = format!(
-        "what this node can apply again reaches back to {reaches} only: the first segment of a cell's log is gone"
+        "this node's history only goes back to {reaches}, because the first segment of a cell's \
+         log has been deleted"
     );
     Failure::plain(sentence).with_next(
-        "a --from after that, or another node's directory; storage.journal_days keeps more",
+        "a later --from, or another node's directory; raise storage.journal_retention_days to \
+         keep more history",
     )
 }
 
@@ -224,7 +232,7 @@ fn no_answer(args: &WhatifArgs, dirs: &[PathBuf], error: &NoAnswer) -> Failure {
         }
         NoAnswer::NotWhole(NotWhole::OtherCluster) => Failure::usage(error.to_string()),
         NoAnswer::Nobody => Failure::plain(error.to_string())
-            .with_next("an earlier --from; antiphon verify --data DIR says what a directory holds"),
+            .with_next("an earlier --from; antiphon verify --data DIR shows what a directory contains"),
         NoAnswer::Faulty { faults } => {
             let file = args.floor.display();
             let lines = faults.iter().map(|fault| format!("\n  {file}:{fault}"));
@@ -233,18 +241,18 @@ fn no_answer(args: &WhatifArgs, dirs: &[PathBuf], error: &NoAnswer) -> Failure {
     }
 }
 
-/// What to type so that the directories of these nodes are read too.
+/// Returns a hint that shows how to add the data directories of `nodes` to the command.
 fn more_data(dirs: &[PathBuf], nodes: &[String]) -> String {
     let given = dirs.iter().map(|dir| format!(" --data {}", dir.display()));
     let given: String = given.collect();
     let more = " --data DIR".repeat(nodes.len());
     match nodes {
-        [] => "antiphon status, for the nodes that have these cells".to_owned(),
+        [] => "antiphon status, to find the nodes that host these cells".to_owned(),
         [node] => format!(
             "the same command with{given}{more}, where DIR is the data directory of {node} or a copy of it"
         ),
         _ => format!(
-            "the same command with{given}{more}, the data directories of {} or copies of them",
+            "the same command with{given}{more}, using the data directories of {} or copies of them",
             nodes.join(" and ")
         ),
     }
@@ -252,17 +260,17 @@ fn more_data(dirs: &[PathBuf], nodes: &[String]) -> String {
 
 fn tables(answer: &Answer) -> String {
     let floors = [&answer.was, &answer.again, &answer.changed];
-    let mut table = columns(&["", "AS IT WAS>", "PLAYED AGAIN>", "WITH THE NEW PLAN>"]);
+    let mut table = columns(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
     type Cell = fn(&Told) -> String;
     let rows: [(&str, Cell); 8] = [
         ("served", |told| grouped(told.served)),
-        ("left", left),
-        ("not let in", |told| grouped(told.refused)),
+        ("abandoned", left),
+        ("refused", |told| grouped(told.refused)),
         ("mean wait", |told| clock(told.mean_wait_ms)),
-        ("four in five within", |told| clock(told.p80_wait_ms)),
+        ("p80 wait", |told| clock(told.p80_wait_ms)),
         ("overtaken", |told| grouped(told.overtaken)),
         ("served by another site", |told| grouped(told.elsewhere)),
-        ("fairness of load", |told| format!("{:.3}", told.fairness)),
+        ("load fairness", |told| format!("{:.3}", told.fairness)),
     ];
     for (name, cell) in rows {
         let cells = floors.map(cell).into_iter();
@@ -270,15 +278,15 @@ fn tables(answer: &Answer) -> String {
     }
     let mut queues = columns(&[
         "QUEUE",
-        "CAME>",
-        "LEFT>",
-        "AGAIN>",
+        "ARRIVED>",
+        "ABANDONED>",
+        "BASELINE>",
         "NEW>",
         "SERVICE LEVEL>",
-        "AGAIN>",
+        "BASELINE>",
         "NEW>",
         "MEAN WAIT>",
-        "AGAIN>",
+        "BASELINE>",
         "NEW>",
     ]);
     let names = floors.iter().flat_map(|told| told.queues.keys());
@@ -299,14 +307,15 @@ fn tables(answer: &Answer) -> String {
     format!("{}\n{}", indented(&table), indented(&queues))
 }
 
-/// Who left, and which share of those who waited that is.
+/// Formats the number of abandoned conversations and the abandonment rate.
 fn left(told: &Told) -> String {
     let share = (10_000 * told.left).checked_div(told.served + told.left);
     let share = share.and_then(|share| u32::try_from(share).ok());
     format!("{} ({})", grouped(told.left), percent(share))
 }
 
-/// With the definition and the time that hold for all three floors.
+/// Formats a queue's service level with its definition and threshold, which apply to all three
+/// scenarios.
 fn level(queue: &QueueTold) -> String {
     measured(&api::ServiceLevel {
         threshold_ms: queue.within_ms,
@@ -340,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_says_what_is_read_where_nothing_else_is_named() {
+    fn defaults_to_configured_data_directory() {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("antiphon.toml");
         std::fs::write(&config, "[node]\ndata_dir = \"/data/fra\"\n").unwrap();
@@ -353,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn each_queue_is_shown_with_who_left_and_how_its_service_level_is_made() {
+    fn tables_show_abandonment_and_service_level_per_queue() {
         let floor = |left, service_level| {
             let queue = QueueTold {
                 came: 100,
@@ -382,13 +391,13 @@ mod tests {
             plan_changes: 0,
             never_there: Vec::new(),
         });
-        for part in ["12 (12.0%)", "3 (3.0%)", "82.6% (4) in 20 s", "95.0%"] {
+        for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%"] {
             assert!(shown.contains(part), "{part}:\n{shown}");
         }
     }
 
     #[test]
-    fn what_is_missing_is_added_to_what_was_read() {
+    fn hint_appends_missing_data_directories() {
         let dirs = [PathBuf::from("/data/fra")];
         let next = more_data(&dirs, &["syd-n1".to_owned()]);
         assert!(

@@ -1,6 +1,7 @@
-//! Agents: the desk, and the unary twins of its acts for simple clients.
-//! Promise: each twin is one call with its retries.
-//! Not here: the stream behind [`AgentDesk`] (`desk`).
+//! The agent API: a streaming session, and unary equivalents of its actions for simple clients.
+//!
+//! Each unary method makes one call, including retries. The stream behind [`AgentSession`] is
+//! implemented in `agent_session`.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::call::Core;
 use crate::desk::{AgentDesk, DeskLogin};
 use crate::unary::calls;
 
-/// What agents do.
+/// Client for agent operations, such as signing in, accepting offers and replying to customers.
 #[derive(Clone)]
 pub struct Agent {
     core: Arc<Core>,
@@ -23,46 +24,46 @@ impl Agent {
         Self { core }
     }
 
-    /// Takes a seat: logs in, sends heartbeats, resumes at another endpoint when one fails. The
-    /// first event tells whether it worked.
+    /// Starts an agent session that logs in, sends heartbeats and fails over to another endpoint
+    /// automatically. The first event reports whether the login succeeded.
     pub fn desk(&self, login: DeskLogin) -> AgentDesk {
         AgentDesk::start(self.core.clone(), login)
     }
 
     calls! { AgentServiceClient<Channel>;
-        /// Logs in, or joins and resumes a session from another device.
+        /// Logs the agent in, or joins and resumes an existing session from another device.
         log_in(api::LogInRequest) -> api::LogInResponse, Changes;
-        /// Ends the session, or takes one device out of it.
+        /// Ends the agent's session, or removes one device from it.
         log_out(api::LogOutRequest) -> api::LogOutResponse, Changes;
-        /// Says that the agent's client is alive.
+        /// Reports that the agent's client is still alive.
         heartbeat(api::HeartbeatRequest) -> api::HeartbeatResponse, Reads;
-        /// Says that the offer is on the agent's screen.
+        /// Acknowledges that an offer is displayed on the agent's screen.
         show_offer(api::ShowOfferRequest) -> api::ShowOfferResponse, Reads;
-        /// Takes an offer.
+        /// Accepts an offer.
         accept_offer(api::AcceptOfferRequest) -> api::AcceptOfferResponse, Changes;
-        /// Passes an offer by.
+        /// Declines an offer.
         decline_offer(api::DeclineOfferRequest) -> api::DeclineOfferResponse, Changes;
-        /// Writes to the customer.
+        /// Sends a reply to the customer.
         reply(api::ReplyRequest) -> api::ReplyResponse, Changes;
-        /// Writes a remark that customers never see.
+        /// Adds an internal note, which customers never see.
         add_note(api::AddNoteRequest) -> api::AddNoteResponse, Changes;
-        /// Passes on that the agent types or has read.
+        /// Sends a typing indicator or read receipt for the agent.
         mark_conversation(api::MarkConversationRequest) -> api::MarkConversationResponse, Reads;
         /// Puts the conversation on hold.
         hold_conversation(api::HoldConversationRequest) -> api::HoldConversationResponse, Changes;
-        /// Takes it up again.
+        /// Resumes a conversation that is on hold.
         resume_conversation(api::ResumeConversationRequest) -> api::ResumeConversationResponse, Changes;
-        /// Passes it on to an agent or a queue.
+        /// Transfers a conversation to another agent or to a queue.
         transfer_conversation(api::TransferConversationRequest) -> api::TransferConversationResponse, Changes;
-        /// Ends it.
+        /// Closes a conversation.
         close_conversation(api::CloseConversationRequest) -> api::CloseConversationResponse, Changes;
-        /// Ends after-contact work.
+        /// Ends wrap-up (after-contact work).
         finish_wrap_up(api::FinishWrapUpRequest) -> api::FinishWrapUpResponse, Changes;
-        /// Chooses ready or not ready.
+        /// Sets the agent's status to ready or not ready.
         set_intent(api::SetIntentRequest) -> api::SetIntentResponse, Changes;
-        /// Chooses what becomes the intent when the present work has ended.
+        /// Sets the status that takes effect when the agent's current work ends.
         set_next_status(api::SetNextStatusRequest) -> api::SetNextStatusResponse, Changes;
-        /// Earlier conversations of the customer of a conversation.
+        /// Lists earlier conversations with the customer of the given conversation.
         list_earlier_conversations(api::ListEarlierConversationsRequest) -> api::ListEarlierConversationsResponse, Reads;
     }
 }

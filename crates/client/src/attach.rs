@@ -1,9 +1,15 @@
-//! Conversations as their customers follow them: a stream that resumes by itself.
-//! Promise: items come in order, without gap or repeat, across endpoints; one message at a time is on
-//! the way; a message that is not acknowledged is sent again with the same id, and comes back as it was; while no
-//! stream works messages are sent by themselves, in their order, which a site that is cut off may store; whoever follows the
-//! conversation next through the same client sends those again first.
-//! Not here: what the stream says (`step`), waiting for it (`follow`), opening it (`link`).
+//! The customer's conversation stream, which reconnects and resumes automatically.
+//!
+//! Transcript items arrive in order, without gaps or duplicates, even across endpoints. Only one
+//! message is in flight at a time. An unacknowledged message is retried with the same request ID,
+//! and is returned to the caller unchanged if it fails.
+//!
+//! While the stream is down, messages are sent in order as unary calls, which an isolated site may
+//! spool. The next stream that the same client opens for the conversation resends the spooled
+//! messages first.
+//!
+//! The protocol logic is in `state`, the event loop in `stream_driver`, and reconnection in
+//! `reconnect`.
 
 mod open;
 mod step;
@@ -18,13 +24,13 @@ use crate::call::Core;
 use crate::error::{CallError, Kind};
 use crate::follow;
 
-/// Events that wait for their reader; then the stream is not read, and the server drops it with a
-/// cursor from which it resumes.
+/// Capacity of the event channel. When it is full, the client stops reading the stream. The server
+/// then drops the stream, and the client resumes from its cursor.
 const EVENTS_BOUND: usize = 256;
-/// What callers have asked for and the stream's task has not seen yet.
+/// Capacity of the channel that carries commands from callers to the stream's task.
 const COMMANDS_BOUND: usize = 64;
 
-/// Where a stream begins.
+/// The conversation and cursor at which a stream starts.
 #[derive(Clone, Debug)]
 pub(crate) struct Begin {
     pub(crate) conversation_id: String,
@@ -32,80 +38,87 @@ pub(crate) struct Begin {
     pub(crate) observe: bool,
 }
 
-/// What happens in a conversation.
+/// An event on a conversation stream.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The next item of the transcript.
+    /// The next transcript item.
     Item(api::Item),
-    /// A message given to [`Conversation::submit`] is stored.
+    /// A message passed to [`Conversation::submit`] was stored durably.
     Acked(api::SendResponse),
-    /// A message given to [`Conversation::submit`] was not stored; the draft is as it was given.
+    /// A message passed to [`Conversation::submit`] was not stored. The draft is returned
+    /// unchanged.
     Refused(Unsent),
-    /// The site that this client reaches is cut off. It has the message on disk and sends it on once it reaches the others;
-    /// this client does the same, and [`Event::Acked`] follows. Nobody reads it before.
+    /// The site that this client is connected to is isolated and has spooled the message to disk.
+    /// Both the site and this client resend it when connectivity returns, and
+    /// [`ConversationEvent::Acked`] follows. The message is not visible to anyone until then.
     StoredAt {
-        /// The message.
+        /// The request ID of the message.
         request_id: String,
-        /// The site.
+        /// The name of the site that spooled the message.
         site: String,
     },
-    /// Somebody types or has read.
+    /// A typing indicator or read receipt from a participant.
     Marker(api::Marker),
-    /// State, owner or place in line changed.
+    /// The conversation's state, assigned agent or queue position changed.
     Summary(api::ConversationSummary),
-    /// Nothing is confirmed until further notice.
+    /// Service is interrupted. Messages are not acknowledged until it recovers.
     Interrupted {
-        /// Milliseconds since the last confirmation, as the server says; 0 when the path broke.
+        /// Milliseconds since the last confirmation, as reported by the server, or 0 if the
+        /// connection broke.
         since_ms: u64,
     },
-    /// The stream works, at first or again.
+    /// The stream connected or reconnected.
     Resumed {
-        /// The endpoint, host:port.
+        /// The address of the endpoint, as `host:port`.
         address: String,
-        /// The last item that was seen before; what follows continues from it.
+        /// The sequence number of the last item received. The stream continues after it.
         cursor: u64,
     },
-    /// The conversation goes on under another id, which the handle follows by itself.
+    /// The conversation continues under a new ID. The handle switches to it automatically.
     Continued {
-        /// The other id.
+        /// The new conversation ID.
         conversation_id: String,
     },
-    /// The stream ended for good; nothing follows.
+    /// The stream ended permanently. This is the last event.
     Ended(CallError),
 }
 
-/// A message that was not stored, or may not have been.
+/// A message that was not stored, or whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("the message was not acknowledged: {error}")]
 pub struct Unsent {
-    /// Why.
+    /// The reason that the message was not acknowledged.
     pub error: CallError,
-    /// The message, its id included: [`Conversation::send_again`] takes it. A changed text is
-    /// another message and needs another id. Where the conversation has ended, the same text opens the next one under the
-    /// same id: a site that was cut off may have done so already, and it stands once.
+    /// The original message, including its request ID. Pass it to [`Conversation::resend`] to
+    /// retry.
+    ///
+    /// If you change the text, use a new request ID. If the conversation has ended, open a new one
+    /// with the same text and request ID. An isolated site may already have done so, and the ID
+    /// ensures that the message is stored only once.
     pub draft: api::SendRequest,
 }
 
 pub(crate) type Answer = oneshot::Sender<Result<api::SendResponse, Unsent>>;
 
-/// A message that is sent beside the stream.
+/// A message to send as a unary call because the stream is down.
 #[derive(Debug)]
 pub(crate) struct Aside {
     pub(crate) message: api::SendRequest,
-    /// The endpoint of a site that has stored what was said before it. So it is asked for there, and once: were it asked for
-    /// again, another site could be reached by then, and would take it first.
+    /// The endpoint of the site that spooled the previous message, if any. This message is then
+    /// sent to that endpoint in a single attempt. A retry could reach another site, which would
+    /// store it ahead of the previous message.
     pub(crate) follows_stored: Option<String>,
 }
 
 pub(crate) enum Command {
     Send {
         request: api::SendRequest,
-        /// Without it the answer comes as an event.
+        /// Receives the result. If `None`, the result is delivered as an event.
         answer: Option<Answer>,
         deadline: Instant,
     },
     Mark(api::MarkRequest),
-    /// What became of a message that was sent beside the stream.
+    /// The result of a message that was sent as a unary call while the stream was down.
     SentAside {
         request_id: String,
         answer: Result<api::SendResponse, CallError>,
@@ -113,15 +126,16 @@ pub(crate) enum Command {
     },
 }
 
-/// A conversation that is followed. Dropping it ends the stream. Its events must be read, or no
-/// message is acknowledged either.
+/// A live stream of one conversation. Dropping it closes the stream.
+///
+/// The caller must keep reading events, or message acknowledgments stall too.
 pub struct Conversation {
     conversation_id: String,
     writer: Writer,
     events: mpsc::Receiver<Event>,
 }
 
-/// The writing half of a [`Conversation`]; cheap to clone.
+/// The write half of a [`Conversation`]. Cheap to clone.
 #[derive(Clone)]
 pub struct Writer {
     core: Arc<Core>,
@@ -144,49 +158,49 @@ impl Conversation {
         }
     }
 
-    /// The id that was asked for.
+    /// Returns the conversation ID that the stream was opened with.
     pub fn conversation_id(&self) -> &str {
         &self.conversation_id
     }
 
-    /// The next event; none after [`Event::Ended`].
+    /// Waits for the next event. Returns `None` after [`ConversationEvent::Ended`].
     pub async fn next(&mut self) -> Option<Event> {
         self.events.recv().await
     }
 
-    /// A half that writes while this one reads.
+    /// Returns a write handle, so that one task can send while another reads events.
     pub fn writer(&self) -> Writer {
         self.writer.clone()
     }
 
-    /// See [`Writer::send`].
+    /// See [`ConversationWriter::send`].
     pub async fn send(&self, text: &str) -> Result<api::SendResponse, Unsent> {
         self.writer.send(text).await
     }
 
-    /// See [`Writer::submit`].
+    /// See [`ConversationWriter::submit`].
     pub async fn submit(&self, text: &str) -> Result<String, Unsent> {
         self.writer.submit(text).await
     }
 
-    /// See [`Writer::send_again`].
+    /// See [`ConversationWriter::resend`].
     pub async fn send_again(&self, draft: api::SendRequest) -> Result<api::SendResponse, Unsent> {
         self.writer.send_again(draft).await
     }
 
-    /// See [`Writer::mark`].
+    /// See [`ConversationWriter::send_indicator`].
     pub fn mark(&self, typing: bool, read_sequence: u64) {
         self.writer.mark(typing, read_sequence);
     }
 }
 
 impl Writer {
-    /// Stores a message; ends when it is durable, refused, or the call budget is spent.
+    /// Sends a message and waits until it is durable, it is refused, or the call budget runs out.
     pub async fn send(&self, text: &str) -> Result<api::SendResponse, Unsent> {
         self.send_again(self.draft(text)).await
     }
 
-    /// Stores a message under the id it already has. An id stands for one text.
+    /// Sends a message under its existing request ID. Never reuse an ID with different text.
     pub async fn send_again(&self, draft: api::SendRequest) -> Result<api::SendResponse, Unsent> {
         let (answer, answered) = oneshot::channel();
         let copy = draft.clone();
@@ -197,8 +211,9 @@ impl Writer {
         }
     }
 
-    /// Hands a message over and gives its id; the answer comes as [`Event::Acked`] or
-    /// [`Event::Refused`]. Waits while 64 messages are waiting.
+    /// Queues a message and returns its request ID. The result arrives as
+    /// [`ConversationEvent::Acked`] or [`ConversationEvent::Refused`]. Waits if 64 messages are
+    /// already queued.
     pub async fn submit(&self, text: &str) -> Result<String, Unsent> {
         let draft = self.draft(text);
         let id = draft.request_id.clone();
@@ -206,7 +221,8 @@ impl Writer {
         Ok(id)
     }
 
-    /// Passes on that the customer types or has read (0 says nothing). Lost when the stream is down.
+    /// Sends the customer's typing indicator and read receipt. A `read_sequence` of 0 means no read
+    /// receipt. The indicator is dropped if the stream is down.
     pub fn mark(&self, typing: bool, read_sequence: u64) {
         let mark = api::MarkRequest {
             conversation_id: String::new(),
@@ -214,7 +230,7 @@ impl Writer {
             read_sequence,
         };
         if self.commands.try_send(Command::Mark(mark)).is_err() {
-            tracing::debug!("a marker was dropped: the stream is busy or has ended");
+            tracing::debug!("dropped an indicator: the stream is busy or has ended");
         }
     }
 
@@ -242,7 +258,7 @@ impl Writer {
 
 fn gone(draft: api::SendRequest, kind: Kind) -> Unsent {
     Unsent {
-        error: CallError::local(kind, "the conversation's stream has ended"),
+        error: CallError::local(kind, "the conversation stream has ended"),
         draft,
     }
 }

@@ -1,18 +1,19 @@
-//! Backoff: the pause before the next attempt.
-//! Promise: full jitter, doubling up to a cap; never shorter than the server's hint.
-//! Not here: whether there is a next attempt (`call`, `link`).
+//! Exponential backoff with full jitter.
+//!
+//! The delay range doubles up to a cap, and a delay is never shorter than the server's retry hint.
+//! Whether to retry at all is decided in `call` and `reconnect`.
 
 use std::time::Duration;
 
 use crate::options::Options;
 use crate::seams::Seams;
 
-/// A hint beyond this is taken as this, so that no answer stops a client for longer.
+/// Upper bound on the server's retry hint, so that no response can stall a client for longer.
 const HINT_MAX: Duration = Duration::from_secs(30);
-/// 2^16 times the base is above any cap.
+/// Maximum number of doublings. 2^16 times the base delay exceeds any cap.
 const DOUBLINGS_MAX: u32 = 16;
 
-/// Draws pauses.
+/// Generates randomized, exponentially growing delays between retries.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     base: Duration,
@@ -29,13 +30,14 @@ impl Backoff {
         }
     }
 
-    /// The widest pause that the next draw can give without a hint.
+    /// Returns the upper bound of the next delay, excluding any retry hint from the server.
     pub fn widest(&self) -> Duration {
         let doubled = self.base.saturating_mul(1 << self.drawn.min(DOUBLINGS_MAX));
         doubled.min(self.cap)
     }
 
-    /// The next pause: drawn from zero to [`Backoff::widest`], after the hint if there is one.
+    /// Returns the next delay: a random duration from zero to [`Backoff::max_delay`], plus the
+    /// server's hint, if any.
     pub(crate) fn next(&mut self, seams: &Seams, hint: Option<Duration>) -> Duration {
         let widest = self.widest();
         self.drawn = self.drawn.saturating_add(1);
@@ -44,7 +46,7 @@ impl Backoff {
         drawn + hint.unwrap_or_default().min(HINT_MAX)
     }
 
-    /// Starts anew after a success.
+    /// Resets the delay range after a success.
     pub(crate) fn reset(&mut self) {
         self.drawn = 0;
     }
@@ -59,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_drawn_from_a_range_that_doubles_up_to_the_cap() {
+    fn delay_range_doubles_up_to_cap() {
         let seams = Seams::default();
         let mut backoff = backoff();
         let mut widest = Duration::from_millis(50);
@@ -71,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_spread_over_the_whole_range() {
+    fn delays_cover_whole_range() {
         let seams = Seams::default();
         let draws: Vec<Duration> = (0..1_000).map(|_| backoff().next(&seams, None)).collect();
         let early = draws
@@ -81,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_the_shortest_pause_and_is_bounded() {
+    fn retry_hint_is_minimum_delay_and_is_capped() {
         let seams = Seams::default();
         let hint = Duration::from_secs(3);
         assert!(backoff().next(&seams, Some(hint)) >= hint);
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_success_starts_anew() {
+    fn reset_restores_base_delay() {
         let seams = Seams::default();
         let mut backoff = backoff();
         backoff.next(&seams, None);

@@ -1,8 +1,12 @@
-//! Calls: one question, asked until it is answered, the budget is spent or the answer is final.
-//! Promise: every attempt carries the same request, so the same request id; an endpoint that fails
-//! is left; beside one that gives no sign of life a second one is asked, never a third; hints about time and leader are
-//! honoured; an unknown outcome is told as such.
-//! Not here: streams (`link`), which endpoint is healthy (`pool`), when one counts as silent (`hedge`).
+//! The retry loop for unary calls. It runs until the call succeeds, fails permanently or uses up
+//! its time budget.
+//!
+//! Every attempt sends the same request, and therefore the same request ID. A failed endpoint is
+//! avoided. If an endpoint is unresponsive, the call is hedged to a second endpoint, but never to a
+//! third. Retry and leader hints are honored, and an unknown outcome is reported as unknown.
+//!
+//! See `reconnect` for streams, `pool` for endpoint health and `hedge` for when an endpoint counts
+//! as unresponsive.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -23,64 +27,67 @@ use crate::seams::Seams;
 use crate::sign::Sign;
 use crate::stored::{StoredMessages, StoredOpenings};
 
-/// What all parts of a client share.
+/// State shared by all handles of one client.
 #[derive(Clone)]
 pub(crate) struct Core {
     pub(crate) pool: Arc<Pool>,
     pub(crate) options: Options,
     pub(crate) seams: Seams,
-    /// What a site that is cut off has stored of customers who have no conversation yet.
+    /// Opening messages that an isolated site has spooled for customers who have no conversation
+    /// yet.
     pub(crate) stored: Arc<StoredOpenings>,
-    /// What such a site has stored in conversations.
+    /// Messages in existing conversations that an isolated site has spooled.
     pub(crate) messages: Arc<StoredMessages>,
-    /// Of what everything that is asked is a part, if the caller traces it.
+    /// The trace context attached to every request, if the caller set one.
     trace: Option<TraceParent>,
-    /// The endpoint that each call is asked at first, if one is better than others.
+    /// The endpoint that each call tries first, if there is a preference.
     first: Option<String>,
 }
 
-/// The key under which `STORED_HERE` names the endpoint that has said so.
+/// The metadata key under which a `SPOOLED` error names the endpoint that returned it.
 pub(crate) const ENDPOINT: &str = "endpoint";
 
-/// The header in which a trace travels, as W3C names it.
+/// The name of the W3C Trace Context header.
 const TRACEPARENT: &str = "traceparent";
-/// A text of the form of a `traceparent`.
+/// The value of a `traceparent` header.
 type TraceParent = MetadataValue<Ascii>;
 
-/// Whether a call changes anything.
+/// Whether a call changes state, and whether it is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It only reads: an attempt without answer did no harm.
+    /// The call is read-only, so an unanswered attempt has no effect.
     Reads,
-    /// It changes something under a request id: an attempt without answer may have been done, and whoever
-    /// is asked again knows whether it was.
+    /// The call changes state and carries a request ID. An unanswered attempt may have taken
+    /// effect, and the server detects that on a retry.
     Changes,
-    /// It changes something and carries no id: what a later attempt is told says nothing of an earlier one.
+    /// The call changes state but has no request ID, so the result of a retry reveals nothing about
+    /// earlier attempts.
     ChangesWithoutId,
 }
 
-/// How long a healthy cluster may take for an answer.
+/// How long a healthy cluster may take to respond to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// It reads or stores something: silence tells of the endpoint.
+    /// A simple read or write. A slow response suggests a problem with the endpoint.
     Usual,
-    /// It does much first, in all cells or nodes: silence tells of nothing.
+    /// A long operation across all cells or nodes. A slow response is normal.
     Long,
 }
 
-/// How a call is asked.
+/// The timeouts, retry limit and hedging behavior of a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) effect: Effect,
     pub(crate) pace: Pace,
     pub(crate) budget: Duration,
     pub(crate) attempt: Duration,
-    /// How often it is asked at most.
+    /// The maximum number of attempts.
     pub(crate) attempts: u32,
 }
 
 impl Shape {
-    /// Whether a second endpoint may be asked while the first one may still do it. Where there is no id it might be done twice.
+    /// Returns true if the call may be sent to a second endpoint while the first attempt is in
+    /// flight. A write without a request ID is never hedged, because it could be applied twice.
     fn is_hedged(&self) -> bool {
         self.pace == Pace::Usual && self.effect != Effect::ChangesWithoutId
     }
@@ -104,7 +111,7 @@ impl Core {
         })
     }
 
-    /// The same connections, for what is a part of a trace.
+    /// Returns a copy that shares the connections and attaches `traceparent` to every request.
     pub(crate) fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
         let wrong = |_| CallError::local(Kind::Defect, "the traceparent is not ASCII text");
         Ok(Self {
@@ -113,7 +120,8 @@ impl Core {
         })
     }
 
-    /// The same connections, for calls that are asked at this endpoint first unless it has failed.
+    /// Returns a copy that shares the connections and tries `address` first, unless that endpoint
+    /// has failed.
     pub(crate) fn first_at(&self, address: String) -> Self {
         Self {
             first: Some(address),
@@ -121,7 +129,7 @@ impl Core {
         }
     }
 
-    /// A request or a stream of them, as a part of the trace if there is one.
+    /// Wraps a message or message stream in a request, adding the trace header if there is one.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(trace) = &self.trace {
@@ -134,7 +142,7 @@ impl Core {
         self.seams.uuid()
     }
 
-    /// The usual shape of a call.
+    /// Returns the default policy for a call with the given effect.
     pub(crate) fn shape(&self, effect: Effect) -> Shape {
         Shape {
             effect,
@@ -145,7 +153,8 @@ impl Core {
         }
     }
 
-    /// Asks `request` by `go` until there is an answer.
+    /// Sends `request` using `invoke`, and retries until it succeeds, fails permanently or exceeds
+    /// the policy's limits.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
         shape: Shape,
@@ -184,8 +193,10 @@ impl Core {
         }
     }
 
-    /// Asks one endpoint, and at most a second one beside it while it is silent, until one has answered for good or none is left;
-    /// then how the last one failed, and which it was.
+    /// Makes one attempt, hedged to at most one other endpoint while the first is unresponsive.
+    ///
+    /// Returns when there is a final response or no attempt remains in flight. The error includes
+    /// the address of the endpoint that failed last.
     async fn round<A, F>(
         &self,
         course: &mut Course,
@@ -226,7 +237,8 @@ impl Core {
                     answer
                 }
             };
-            // The second one has answered, or the only one. Where there were two, the first one is still asked.
+            // Either the hedged attempt or the only attempt has completed. If there were two,
+            // `first` is still in flight.
             let beside = second.take();
             let lease = beside.as_ref().map_or(&first.lease, |told| &told.lease);
             let error = match answer {
@@ -246,9 +258,11 @@ impl Core {
         }
     }
 
-    /// Whether an endpoint that gave no answer for good is left alone for a while.
+    /// Updates an endpoint's health after a failed attempt. The endpoint is ejected temporarily if
+    /// the error is its fault.
     fn judge(&self, lease: &Lease, error: &CallError) {
-        // Its sentence may hold what somebody wrote, such as why a queue is paused.
+        // Log only the reason: the message may contain user-written text, such as why a queue is
+        // paused.
         let (address, reason) = (&lease.address, error.reason_name());
         tracing::debug!(address, reason, "attempt failed");
         match error.blames_endpoint() {
@@ -258,18 +272,19 @@ impl Core {
     }
 }
 
-/// What a call has seen so far.
+/// The retry state of one call.
 struct Course {
     shape: Shape,
     deadline: Instant,
     attempts_left: u32,
     wish: Wish,
     backoff: Backoff,
-    /// An attempt may have been done.
+    /// Whether an earlier attempt may have taken effect.
     unknown: bool,
-    /// A site that is cut off has stored it.
+    /// The `SPOOLED` error, if an isolated site spooled the request.
     stored: Option<CallError>,
-    /// What an endpoint said of its own attempt alone, for good, while another one was still asked.
+    /// A non-retryable error that applies only to one attempt, received while another attempt was
+    /// in flight.
     of_one: Option<CallError>,
     last: Option<CallError>,
 }
@@ -292,29 +307,32 @@ impl Course {
         }
     }
 
-    /// An attempt begins; the time that it has.
+    /// Counts a new attempt and returns its timeout.
     fn begins(&mut self) -> Duration {
         self.attempts_left = self.attempts_left.saturating_sub(1);
         let left = self.deadline.saturating_duration_since(Instant::now());
         left.min(self.shape.attempt)
     }
 
-    /// Whether another endpoint may be asked beside one that is silent.
+    /// Returns true if the call may still be hedged to a second endpoint.
     fn is_hedged(&self) -> bool {
         self.attempts_left > 0 && self.shape.is_hedged()
     }
 
-    /// Whether an answer ends the call whatever other attempts have done or are about to do. A refusal of the cluster tells of
-    /// this request id: a copy that is still under way is judged likewise. What a node says of itself, a defect, and any answer
-    /// where there is no id tell of one attempt alone. So does a queue that takes nobody for now: it may take the copy that comes
-    /// later.
+    /// Returns true if `error` ends the call regardless of what other attempts have done or may
+    /// still do.
+    ///
+    /// A refusal by the cluster applies to the request ID, so a copy that is still in flight is
+    /// refused too. Other errors apply only to one attempt: node-local errors, internal errors, and
+    /// any error for a write without a request ID. The same is true of a paused or closed queue,
+    /// which may reopen and accept a later copy.
     fn ends_with(&self, error: &CallError) -> bool {
         let is_of_attempt = error.is_of_one_node() || error.is_of_shut_queue();
         let is_of_request = error.kind == Kind::Refused && !is_of_attempt;
         is_of_request && self.shape.effect != Effect::ChangesWithoutId
     }
 
-    /// Notes a failed attempt; the pause before the next one.
+    /// Records a failed attempt and returns the delay before the next one.
     fn after(&mut self, core: &Core, mut error: CallError, address: String) -> Duration {
         self.unknown |= error.kind == Kind::OutcomeUnknown;
         if error.reason == ErrorReason::StoredHere {
@@ -323,9 +341,10 @@ impl Course {
         }
         self.wish.note(&error, address);
         if error.reason == ErrorReason::StoredHere {
-            // Another site may take it at once. Who reaches none need not wait for all of the budget.
+            // Another site may accept the message immediately. If none is reachable, do not make
+            // the caller wait for the whole budget.
             self.deadline = self.deadline.min(Instant::now() + self.shape.attempt);
-            // Its hint is for the same site.
+            // Ignore the retry hint, which applies only to the same site.
             self.stored = Some(error);
             return self.backoff.next(&core.seams, None);
         }
@@ -334,7 +353,8 @@ impl Course {
         pause
     }
 
-    /// The same while another endpoint is still asked; none where nobody else is asked beside that one.
+    /// Records a failed attempt while another one is in flight. Returns the delay before hedging
+    /// again, or `None` if the call must not be hedged again.
     fn after_one_of_two(
         &mut self,
         core: &Core,
@@ -349,11 +369,11 @@ impl Course {
         None
     }
 
-    /// What a final answer means after all that was seen.
+    /// Converts a non-retryable error into the call's result, taking earlier attempts into account.
     fn end(mut self, error: CallError) -> CallError {
         let begins_later = error.is_of_ended_conversation() || error.is_of_shut_queue();
         if let Some(stored) = self.stored.take_if(|_| begins_later) {
-            // The site that has stored the message begins another conversation with it.
+            // The site that spooled the message will open a new conversation with it.
             return stored;
         }
         if self.ends_with(&error) {
@@ -369,13 +389,13 @@ impl Course {
         }
         let last = self
             .last
-            .unwrap_or_else(|| CallError::local(Kind::TimedOut, "the budget was spent"));
+            .unwrap_or_else(|| CallError::local(Kind::TimedOut, "the call timed out"));
         match (self.unknown, self.shape.effect) {
             (true, Effect::Changes | Effect::ChangesWithoutId) => CallError {
                 reason: ErrorReason::OutcomeUnknown,
                 kind: Kind::OutcomeUnknown,
                 message: format!(
-                    "no definite answer came; it may have been done: {}",
+                    "no definite response was received; the request may have taken effect: {}",
                     last.message
                 ),
                 ..last

@@ -1,6 +1,7 @@
-//! Customers: open, write, follow, close, rate, read back.
-//! Promise: a transcript is read whole, page by page, without gap.
-//! Not here: the stream behind [`Conversation`] (`attach`).
+//! The customer API: open, send to, stream, close and rate a conversation, and read its transcript.
+//!
+//! A transcript is always read in full, page by page, without gaps. The stream behind
+//! [`Conversation`] is implemented in `conversation_stream`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,25 +16,26 @@ use crate::call::{Core, Effect, Shape};
 use crate::error::{CallError, Kind};
 use crate::unary::calls;
 
-/// Items asked for at once.
+/// Number of transcript items requested per page.
 const PAGE_ITEMS: u32 = 500;
-/// A conversation holds at most 2,000 items; four times that is a server at fault.
+/// Maximum number of pages to read. A conversation has at most 2,000 items, so four times that many
+/// indicates a server bug.
 const PAGES_MAX: usize = 16;
 
-/// What customers do.
+/// Client for customer operations, such as opening a conversation and sending messages.
 #[derive(Clone)]
 pub struct Customer {
     core: Arc<Core>,
 }
 
-/// A whole transcript.
+/// The complete transcript of a conversation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transcript {
-    /// Where the conversation stood at the last page.
+    /// The state of the conversation when the last page was read.
     pub conversation: api::ConversationSummary,
-    /// All items, numbered from 1 without gap.
+    /// All items, numbered consecutively from 1.
     pub items: Vec<api::Item>,
-    /// Internal notes, if they were asked for.
+    /// Internal notes, if they were requested.
     pub notes: Vec<api::InternalNote>,
 }
 
@@ -42,16 +44,19 @@ impl Customer {
         Self { core }
     }
 
-    /// Opens a conversation, or finds the customer's open one. Learns the endpoints of the answer.
+    /// Opens a conversation, or returns the customer's existing open one. Adds the endpoints in the
+    /// response to the client's pool.
     ///
-    /// `STORED_HERE` says that the site that this client reaches is cut off. It keeps the first message and begins the
-    /// conversation with it once it reaches the others; the same request under the same id finds that conversation then.
-    /// Whatever else the customer opens with through this client comes after that message.
+    /// A `SPOOLED` error means that the site is isolated. It keeps the first message and opens the
+    /// conversation when it reconnects to the other sites. Repeating the request with the same ID
+    /// then returns that conversation. Any other opening message that the customer sends through
+    /// this client is ordered after the spooled one.
     ///
-    /// `QUEUE_PAUSED` and `QUEUE_CLOSED` say that this call begins no conversation, now or later. While a copy of the request may still
-    /// be on its way, to a node that fell silent, the call waits for that node, and tells `OUTCOME_UNKNOWN` if it does not answer: the
-    /// queue may take customers again before the copy arrives. Ask again under the same id then, however much later: whichever comes
-    /// first begins the conversation, and the other one finds it.
+    /// `QUEUE_PAUSED` and `QUEUE_CLOSED` guarantee that this call opens no conversation, now or
+    /// later. If a copy of the request may still be in flight to an unresponsive node, the call
+    /// waits for that node. It returns `OUTCOME_UNKNOWN` if the node never responds, because the
+    /// queue could reopen before the copy arrives. In that case, retry with the same request ID at
+    /// any later time. The first copy to arrive opens the conversation, and the other one finds it.
     pub async fn open(
         &self,
         mut request: api::OpenRequest,
@@ -60,7 +65,7 @@ impl Customer {
         let budget = self.core.options.call_budget;
         let until = Instant::now() + budget;
         if let Some(first) = self.core.stored.before(&request) {
-            // One call for the caller: half of its time is for what is asked.
+            // Both requests share one call budget. Reserve half of it for the caller's own request.
             self.open_before(first, budget / 2).await?;
         }
         let left = until.saturating_duration_since(Instant::now());
@@ -70,7 +75,8 @@ impl Customer {
         Ok(opened)
     }
 
-    /// Asks again for what a site has stored of the customer; an error while that has not got through.
+    /// Resends the customer's spooled opening message. Returns an error if it still cannot be
+    /// delivered.
     async fn open_before(
         &self,
         first: api::OpenRequest,
@@ -78,14 +84,15 @@ impl Customer {
     ) -> Result<(), CallError> {
         match self.open_once(first, budget).await {
             Err(error) if error.is_retryable() => Err(CallError {
-                // That it is stored, or may be done, is said of the first message alone.
+                // A spooled or unknown outcome applies only to the earlier message, so do not
+                // report it for this one.
                 reason: match error.kind {
                     Kind::Later => error.reason,
                     _ => ErrorReason::QuorumLost,
                 },
                 kind: Kind::Later,
                 message: format!(
-                    "what the customer wrote before has not got through yet, and comes first: {}",
+                    "the customer's earlier message must be delivered first and is still pending: {}",
                     error.message
                 ),
                 ..error
@@ -114,26 +121,30 @@ impl Customer {
     }
 
     calls! { ConversationServiceClient<Channel>;
-        /// Stores one message. Inside a dialogue, [`Conversation::send`] keeps the order.
+        /// Sends one message. To keep several messages in order, use [`Conversation::send`].
         send(api::SendRequest) -> api::SendResponse, Changes;
-        /// Passes on that the customer types or has read.
+        /// Sends a typing indicator or read receipt for the customer.
         mark(api::MarkRequest) -> api::MarkResponse, Reads;
-        /// Ends the conversation.
+        /// Closes the conversation.
         close(api::CloseRequest) -> api::CloseResponse, Changes;
-        /// Rates the conversation.
+        /// Submits the customer's satisfaction rating for the conversation.
         rate(api::RateRequest) -> api::RateResponse, Changes;
         /// Reads one page of a transcript.
         get_transcript(api::GetTranscriptRequest) -> api::GetTranscriptResponse, Reads;
     }
 
-    /// Follows a conversation from `cursor` (0 for all) and writes into it. The stream is kept up
-    /// until the handle is dropped, the conversation is refused or no endpoint works for too long. What was said through this
-    /// client before, and is stored at a site that was cut off, is sent again first; [`Event::Acked`](crate::Event::Acked) follows.
+    /// Opens a read-write stream of a conversation, starting after `cursor` (0 for the whole
+    /// transcript).
+    ///
+    /// The stream stays open until the handle is dropped, the server refuses the conversation, or
+    /// all endpoints are down for too long. Messages from this client that an isolated site spooled
+    /// earlier are resent first, each followed by
+    /// [`ConversationEvent::Acked`](crate::ConversationEvent::Acked).
     pub fn attach(&self, conversation_id: &str, cursor: u64) -> Conversation {
         Conversation::start(self.core.clone(), begin(conversation_id, cursor, false))
     }
 
-    /// Follows a conversation without being its customer; such a stream cannot write.
+    /// Opens a read-only stream of a conversation, as an observer instead of as its customer.
     pub fn observe(&self, conversation_id: &str, cursor: u64) -> Conversation {
         Conversation::start(self.core.clone(), begin(conversation_id, cursor, true))
     }
@@ -143,7 +154,7 @@ impl Customer {
         self.read_all(conversation_id, false).await
     }
 
-    /// The same with the internal notes; not for customers' eyes.
+    /// Reads a whole transcript including internal notes, which must not be shown to customers.
     pub async fn transcript_with_notes(
         &self,
         conversation_id: &str,
@@ -170,7 +181,7 @@ impl Customer {
                 .zip(expected)
                 .find(|(item, expected)| item.sequence != *expected)
             {
-                let message = format!("the transcript of {id} has a gap before {}", item.sequence);
+                let message = format!("the transcript of {id} has a gap before item {}", item.sequence);
                 return Err(CallError::local(Kind::Defect, message));
             }
             let ended = !page.more || page.items.is_empty();
@@ -181,7 +192,7 @@ impl Customer {
                 return Ok(read);
             }
         }
-        let message = format!("the transcript of {id} does not end after {PAGES_MAX} pages");
+        let message = format!("the transcript of {id} exceeds the limit of {PAGES_MAX} pages");
         Err(CallError::local(Kind::Defect, message))
     }
 }

@@ -1,8 +1,11 @@
-//! Desks: an agent's stream that logs in, sends heartbeats and resumes by itself.
-//! Promise: an act carries one request id through all its attempts and is answered once; acts on one
-//! conversation go one after the other; a refused text comes back as a draft; after a resume the
-//! reader sees changes, never the same item or offer twice.
-//! Not here: what the stream says (`step`), waiting for it (`follow`), opening it (`link`).
+//! The agent session stream, which logs in, sends heartbeats and resumes automatically.
+//!
+//! An action keeps one request ID across all attempts and completes exactly once. Actions on the
+//! same conversation run in order. Refused text is returned as a draft. After a reconnect, the
+//! caller receives only changes, never a duplicate item or offer.
+//!
+//! The protocol logic is in `state`, the event loop in `stream_driver`, and reconnection in
+//! `reconnect`.
 
 mod acts;
 mod open;
@@ -18,96 +21,99 @@ use crate::call::Core;
 use crate::error::{CallError, Kind};
 use crate::follow;
 
-/// Events that wait for their reader; then the stream is not read.
+/// Capacity of the event channel. When it is full, the client stops reading the stream.
 const EVENTS_BOUND: usize = 1_024;
-/// What callers have asked for and the desk's task has not seen yet.
+/// Capacity of the channel that carries commands from callers to the session's task.
 const COMMANDS_BOUND: usize = 256;
 
-/// Who takes a seat.
+/// Login parameters for an agent session.
 #[derive(Clone, Debug, Default)]
 pub struct DeskLogin {
-    /// The name in the floor plan.
+    /// The agent's name in the routing configuration.
     pub agent: String,
-    /// A random id of the device; empty draws one.
+    /// A random ID for this device. If empty, one is generated.
     pub device_id: String,
-    /// The session that the device believes in; 0 at a first login.
+    /// The ID of the session to resume, or 0 for a first login.
     pub session: u64,
-    /// Whether the agent takes work at once; an existing session keeps its own intent.
+    /// Whether the agent starts in the ready status. An existing session keeps its current status.
     pub ready: bool,
 }
 
-/// What happens at a desk.
+/// An event on an agent session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DeskEvent {
-    /// The desk works, at first or again. What follows are changes against what was seen before.
+    /// The session connected or reconnected. Subsequent events are changes relative to those
+    /// already delivered.
     Resumed {
-        /// The session.
+        /// The session ID.
         session: u64,
-        /// The endpoint, host:port.
+        /// The address of the endpoint, as `host:port`.
         address: String,
     },
-    /// The first snapshot is complete.
+    /// The initial snapshot of the agent's offers and conversations is complete.
     Ready,
-    /// The agent is asked to take a conversation. The device has shown it when it calls
-    /// [`AgentDesk::offer_shown`].
+    /// A conversation is offered to the agent. Call [`AgentSessionHandle::ack_offer`] once the
+    /// offer is displayed.
     Offer(api::Offer),
-    /// An offer has ended; `outcome` is unspecified when it ended while the stream was down.
+    /// An offer ended. Its `outcome` is unspecified if it ended while the stream was down.
     OfferEnded(api::OfferEnded),
-    /// The agent holds a conversation, with all that was said so far.
+    /// A conversation is assigned to the agent. Includes the transcript so far.
     Held(api::HeldConversation),
-    /// A conversation of the agent has a new item.
+    /// One of the agent's conversations has a new transcript item.
     Item {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation_id: String,
-        /// The item.
+        /// The new item.
         item: api::Item,
     },
-    /// A conversation of the agent has a new note.
+    /// One of the agent's conversations has a new internal note.
     Note(api::WorkNote),
-    /// A conversation of the agent changed its state.
+    /// One of the agent's conversations changed state.
     Summary(api::ConversationSummary),
-    /// The agent no longer holds a conversation.
+    /// A conversation is no longer assigned to the agent.
     Gone(api::ConversationGone),
-    /// A time of a conversation of the agent runs out soon.
+    /// A timer on one of the agent's conversations is about to expire.
     Warned(api::WorkWarned),
     /// The agent's own state changed.
     Agent(api::AgentSummary),
-    /// Somebody types or has read.
+    /// A typing indicator or read receipt from a participant.
     Marker(api::WorkMarker),
-    /// Nothing is confirmed until further notice.
+    /// Service is interrupted. Actions are not acknowledged until it recovers.
     Interrupted {
-        /// Milliseconds since the last confirmation; 0 when the path broke.
+        /// Milliseconds since the last confirmation, or 0 if the connection broke.
         since_ms: u64,
     },
-    /// The desk ended for good; nothing follows.
+    /// The session stream ended permanently. This is the last event.
     Ended(CallError),
 }
 
-/// An act that was not done, or may not have been.
+/// An agent action that failed, or whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("the act was not done: {error}")]
+#[error("the action failed: {error}")]
 pub struct ActFailed {
-    /// Why.
+    /// The reason that the action failed.
     pub error: CallError,
-    /// The id of the act; the same act with the same id is done once.
+    /// The request ID of the action. Retrying with the same ID is idempotent.
     pub request_id: String,
-    /// The text that was not sent.
+    /// The text of the reply or note that was not sent, if the action had any.
     pub draft: Option<String>,
 }
 
-/// Where a transfer goes.
+/// The destination of a transfer.
 #[derive(Clone, Debug)]
 pub enum Transfer {
-    /// To an agent; with `wait`, to that agent's own line instead of being refused.
+    /// Transfers to a specific agent.
     Agent {
-        /// The name in the floor plan.
+        /// The agent's name in the routing configuration.
         name: String,
-        /// Wait in the agent's own line.
+        /// If the agent is unavailable, wait in their personal queue instead of refusing the
+        /// transfer.
         wait: bool,
     },
-    /// To a queue, with the full age; refused while it is closed.
+    /// Transfers to a queue, keeping the conversation's age. Refused if the queue is closed.
     Queue(String),
-    /// To a queue, with the full age; where it is closed, to wait until it opens.
+    /// Transfers to a queue, keeping the conversation's age. If the queue is closed, the
+    /// conversation waits until it opens.
     QueueOrWait(String),
 }
 
@@ -119,17 +125,18 @@ pub(crate) enum Command {
         answer: ActAnswer,
         deadline: Instant,
     },
-    /// Not answered by the server; lost when the stream is down.
+    /// A best-effort request. The server does not respond, and it is dropped if the stream is down.
     Say(work_request::Request),
 }
 
-/// An agent's seat. Dropping it ends the stream, not the session: [`AgentDesk::log_out`] does.
+/// An agent's live session. Dropping it closes the stream but leaves the agent logged in; call
+/// [`AgentSessionHandle::log_out`] to end the session.
 pub struct AgentDesk {
     hand: DeskHand,
     events: mpsc::Receiver<DeskEvent>,
 }
 
-/// The acting half of an [`AgentDesk`]; cheap to clone.
+/// The half of an [`AgentSession`] that performs actions. Cheap to clone.
 #[derive(Clone)]
 pub struct DeskHand {
     core: Arc<Core>,
@@ -153,12 +160,12 @@ impl AgentDesk {
         }
     }
 
-    /// The next event; none after [`DeskEvent::Ended`].
+    /// Waits for the next event. Returns `None` after [`AgentSessionEvent::Ended`].
     pub async fn next(&mut self) -> Option<DeskEvent> {
         self.events.recv().await
     }
 
-    /// A half that acts while this one reads.
+    /// Returns a handle, so that one task can perform actions while another reads events.
     pub fn hand(&self) -> DeskHand {
         self.hand.clone()
     }
@@ -173,7 +180,8 @@ impl std::ops::Deref for AgentDesk {
 }
 
 impl DeskHand {
-    /// Takes an offer; the answer carries the epoch in which the agent speaks.
+    /// Accepts an offer. The response carries the owner epoch to pass to later actions on the
+    /// conversation.
     pub async fn accept(&self, offer: &api::Offer) -> Result<api::WorkDone, ActFailed> {
         let accept = api::AcceptOfferRequest {
             offer_id: offer.offer_id.clone(),
@@ -183,7 +191,7 @@ impl DeskHand {
         self.act(work_request::Request::Accept(accept)).await
     }
 
-    /// Passes an offer by.
+    /// Declines an offer.
     pub async fn decline(&self, offer_id: &str, reason: &str) -> Result<api::WorkDone, ActFailed> {
         let decline = api::DeclineOfferRequest {
             offer_id: offer_id.to_owned(),
@@ -193,7 +201,7 @@ impl DeskHand {
         self.act(work_request::Request::Decline(decline)).await
     }
 
-    /// Writes to the customer.
+    /// Sends a reply to the customer.
     pub async fn reply(
         &self,
         conversation_id: &str,
@@ -209,7 +217,7 @@ impl DeskHand {
         self.act(work_request::Request::Reply(reply)).await
     }
 
-    /// Writes a remark that customers never see.
+    /// Adds an internal note, which customers never see.
     pub async fn note(
         &self,
         conversation_id: &str,
@@ -239,7 +247,8 @@ impl DeskHand {
         self.act(work_request::Request::Hold(hold)).await
     }
 
-    /// Takes it up again; the answer carries the epoch in which the agent speaks.
+    /// Resumes a conversation that is on hold. The response carries the owner epoch to pass to
+    /// later actions.
     pub async fn resume(
         &self,
         conversation_id: &str,
@@ -253,7 +262,7 @@ impl DeskHand {
         self.act(work_request::Request::Resume(resume)).await
     }
 
-    /// Passes it on, with a note for whoever takes it (may be empty).
+    /// Transfers a conversation, with a note for the receiving agent. The note may be empty.
     pub async fn transfer(
         &self,
         conversation_id: &str,
@@ -278,7 +287,7 @@ impl DeskHand {
         self.act(work_request::Request::Transfer(transfer)).await
     }
 
-    /// Ends the conversation; wrap-up follows as the queue says.
+    /// Closes a conversation. Whether wrap-up follows depends on the queue's configuration.
     pub async fn close(
         &self,
         conversation_id: &str,
@@ -289,7 +298,7 @@ impl DeskHand {
         self.act(work_request::Request::Close(close)).await
     }
 
-    /// Ends the conversation and asks for after-contact work, where the queue gives it on request.
+    /// Closes a conversation and requests wrap-up, for queues where wrap-up is optional.
     pub async fn close_into_wrap_up(
         &self,
         conversation_id: &str,
@@ -303,7 +312,7 @@ impl DeskHand {
         self.act(work_request::Request::Close(close)).await
     }
 
-    /// Ends after-contact work.
+    /// Ends wrap-up (after-contact work).
     pub async fn finish_wrap_up(
         &self,
         conversation_id: &str,
@@ -317,7 +326,7 @@ impl DeskHand {
         self.act(work_request::Request::FinishWrapUp(finish)).await
     }
 
-    /// Chooses ready, or not ready with a reason.
+    /// Sets the agent's status to ready, or to not ready with a reason.
     pub async fn set_intent(&self, intent: api::Intent) -> Result<api::WorkDone, ActFailed> {
         let set = api::SetIntentRequest {
             intent: Some(intent),
@@ -326,7 +335,8 @@ impl DeskHand {
         self.act(work_request::Request::SetIntent(set)).await
     }
 
-    /// Chooses what becomes the intent when the present work has ended; none takes it back.
+    /// Sets the status that takes effect when the agent's current work ends. `None` cancels a
+    /// pending change.
     pub async fn set_next_status(
         &self,
         intent: Option<api::Intent>,
@@ -344,14 +354,14 @@ impl DeskHand {
             .await
     }
 
-    /// Does an act; agent, session and request id may be left empty. Ends when it is done, refused,
-    /// or the call budget is spent.
+    /// Performs an action and waits until it succeeds, it is refused, or the call budget runs out.
+    /// The request's agent, session and request ID may be left empty.
     pub async fn act(&self, request: work_request::Request) -> Result<api::WorkDone, ActFailed> {
         let mut request = request;
         let request_id = acts::identify(&mut request, &self.core);
         let draft = acts::draft(&request);
         let gone = |kind| ActFailed {
-            error: CallError::local(kind, "the desk's stream has ended"),
+            error: CallError::local(kind, "the agent session stream has ended"),
             request_id,
             draft,
         };
@@ -372,7 +382,8 @@ impl DeskHand {
         }
     }
 
-    /// Says that the offer is on the agent's screen. Lost when the stream is down.
+    /// Acknowledges that an offer is displayed on the agent's screen. Dropped if the stream is
+    /// down.
     pub fn offer_shown(&self, offer_id: &str) {
         let shown = api::ShowOfferRequest {
             offer_id: offer_id.to_owned(),
@@ -381,7 +392,8 @@ impl DeskHand {
         self.say(work_request::Request::OfferShown(shown));
     }
 
-    /// Passes on that the agent types or has read (0 says nothing). Lost when the stream is down.
+    /// Sends the agent's typing indicator and read receipt. A `read_sequence` of 0 means no read
+    /// receipt. The indicator is dropped if the stream is down.
     pub fn mark(&self, conversation_id: &str, typing: bool, read_sequence: u64) {
         let mark = api::MarkConversationRequest {
             conversation_id: conversation_id.to_owned(),
@@ -394,7 +406,7 @@ impl DeskHand {
 
     fn say(&self, request: work_request::Request) {
         if self.commands.try_send(Command::Say(request)).is_err() {
-            tracing::debug!("a marker was dropped: the desk is busy or has ended");
+            tracing::debug!("dropped an indicator: the agent session is busy or has ended");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Errors: why a call did not give its answer.
-//! Promise: each carries the stable reason of the API, its values, and whether it was done.
-//! Not here: retrying (`call`).
+//! The error type for SDK calls.
+//!
+//! Each error carries the API's stable reason code, its metadata, and whether the request may have
+//! taken effect. Retry logic is in `call`.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -10,57 +11,60 @@ use pb::api::v1::{ErrorReason, Refusal};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// The domain of our `google.rpc.ErrorInfo`.
+/// The `domain` value of Antiphon's `google.rpc.ErrorInfo` details.
 const DOMAIN: &str = "antiphon";
 const REASON_PREFIX: &str = "ERROR_REASON_";
-/// Deep enough for tonic over hyper over h2 over io.
+/// Maximum depth to follow in an error's source chain. Enough for tonic, hyper, h2 and I/O errors.
 const SOURCES_MAX: usize = 16;
 
-/// What is known about the call.
+/// Classifies a failed call by whether it took effect and whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The cluster said no, and nothing of this call is done later. The same call gets the same answer until something else changes.
+    /// The cluster refused the request, and it will not take effect later. A retry gets the same
+    /// result until something else changes.
     Refused,
-    /// Certainly not done, for a cause that passes; may be asked again with the same request id.
+    /// The request did not take effect because of a transient condition. It can be retried with the
+    /// same request ID.
     Later,
-    /// No endpoint took the call.
+    /// No endpoint could be reached.
     Unreachable,
-    /// May have been done, or may yet be by a copy that is on its way; to be asked again with the same request id.
+    /// The request may have taken effect, or a copy that is in flight may still do so. Retry with
+    /// the same request ID.
     OutcomeUnknown,
-    /// A read was not answered in time.
+    /// A read-only call timed out.
     TimedOut,
-    /// A defect of server or client.
+    /// A bug in the server or the client.
     Defect,
 }
 
-/// Why a call did not give its answer.
+/// The error returned by a failed call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct CallError {
-    /// The stable reason; unspecified when no node of the cluster spoke.
+    /// The stable reason code. Unspecified if the error did not come from a cluster node.
     pub reason: ErrorReason,
-    /// One sentence.
+    /// A one-sentence description of the error.
     pub message: String,
-    /// Every value that the sentence names, by lowerCamel key.
+    /// The values mentioned in the message, keyed by lowerCamelCase name.
     pub metadata: BTreeMap<String, String>,
-    /// Ask again after this time with the same request id.
+    /// How long to wait before retrying with the same request ID, if the server gave a hint.
     pub retry_after: Option<Duration>,
-    /// What is known about the call.
+    /// Whether the call took effect and whether it can be retried.
     pub kind: Kind,
 }
 
-/// The key under which an error of unknown outcome names the request id: whoever asks again under it has
-/// nothing done twice.
+/// The metadata key that holds the request ID when the outcome is unknown. Retrying with that ID is
+/// idempotent.
 pub const REQUEST_ID: &str = "requestId";
 
-/// The name of a reason without the enum's prefix, `NOT_LEADER`.
+/// Returns the name of a reason without the enum prefix, for example `NOT_LEADER`.
 pub fn reason_name(reason: ErrorReason) -> &'static str {
     let name = reason.as_str_name();
     name.strip_prefix(REASON_PREFIX).unwrap_or(name)
 }
 
 impl CallError {
-    /// An error without a reason of the cluster.
+    /// Creates a client-side error, which has no reason code from the cluster.
     pub(crate) fn local(kind: Kind, message: impl Into<String>) -> Self {
         Self {
             reason: ErrorReason::Unspecified,
@@ -71,7 +75,8 @@ impl CallError {
         }
     }
 
-    /// The reason's name, `UNREACHABLE` and the like where no node spoke.
+    /// Returns the name of the reason. Client-side errors get a name based on their kind, such as
+    /// `UNREACHABLE`.
     pub fn reason_name(&self) -> &'static str {
         match (self.reason, self.kind) {
             (ErrorReason::Unspecified, Kind::Unreachable) => "UNREACHABLE",
@@ -82,7 +87,8 @@ impl CallError {
         }
     }
 
-    /// The same, naming the request's id where it has to be used again.
+    /// Adds the request ID to the metadata if the outcome is unknown, so that the caller can retry
+    /// with it.
     pub(crate) fn of_request(mut self, id: Option<String>) -> Self {
         if let Some(id) = id.filter(|_| self.kind == Kind::OutcomeUnknown) {
             self.metadata.insert(REQUEST_ID.to_owned(), id);
@@ -90,7 +96,7 @@ impl CallError {
         self
     }
 
-    /// Whether the same call may be asked again with the same request id.
+    /// Returns true if the call can be retried with the same request ID.
     pub fn is_retryable(&self) -> bool {
         match self.kind {
             Kind::Later | Kind::Unreachable | Kind::OutcomeUnknown | Kind::TimedOut => true,
@@ -98,8 +104,8 @@ impl CallError {
         }
     }
 
-    /// From what a call got. A status without our `ErrorInfo` that came from below tonic means that
-    /// the connection failed.
+    /// Converts a gRPC status. A status that has no Antiphon `ErrorInfo` and originates below tonic
+    /// is treated as a connection failure.
     pub fn from_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let retry_after = details.retry_info().and_then(|info| info.retry_delay);
@@ -124,7 +130,7 @@ impl CallError {
         }
     }
 
-    /// From a refusal inside a stream.
+    /// Converts a refusal received on a stream.
     pub fn from_refusal(refusal: &Refusal) -> Self {
         let retry_after = Some(refusal.retry_after_ms)
             .filter(|ms| *ms > 0)
@@ -138,7 +144,7 @@ impl CallError {
         }
     }
 
-    /// From a reason alone, as the end of a stream gives it.
+    /// Creates an error from a bare reason code, as sent when the server ends a stream.
     pub(crate) fn from_reason(reason: ErrorReason, retry_after_ms: u64, what: &str) -> Self {
         Self::from_refusal(&Refusal {
             reason: reason.into(),
@@ -148,18 +154,19 @@ impl CallError {
         })
     }
 
-    /// The node that leads, if the answer named one.
+    /// Returns the name of the leader node, if a `NOT_LEADER` error included one.
     pub(crate) fn leader_hint(&self) -> Option<&str> {
         let named = self.metadata.get("leader").map(String::as_str);
         named.filter(|name| self.reason == ErrorReason::NotLeader && !name.is_empty())
     }
 
-    /// Whether one node alone is full, so that another one may have room.
+    /// Returns true if only this node is at capacity, so that another node may accept the request.
     pub(crate) fn is_of_full_node(&self) -> bool {
         self.reason == ErrorReason::ResourceExhausted && self.metadata.contains_key("node")
     }
 
-    /// Whether a refusal tells of the node that was asked: another one may do it.
+    /// Returns true if the refusal is specific to the node that was called, so that another node
+    /// may succeed.
     pub(crate) fn is_of_one_node(&self) -> bool {
         matches!(
             self.reason,
@@ -167,7 +174,7 @@ impl CallError {
         )
     }
 
-    /// Whether the conversation takes nothing any more.
+    /// Returns true if the conversation is closed, lost or not found.
     pub(crate) fn is_of_ended_conversation(&self) -> bool {
         matches!(
             self.reason,
@@ -177,7 +184,7 @@ impl CallError {
         )
     }
 
-    /// Whether the queue takes nobody new for now.
+    /// Returns true if the queue is paused or closed.
     pub(crate) fn is_of_shut_queue(&self) -> bool {
         matches!(
             self.reason,
@@ -185,14 +192,15 @@ impl CallError {
         )
     }
 
-    /// Whether nobody of the cluster spoke: the endpoint is silent, or the way to it broke.
+    /// Returns true if no node responded, because the endpoint is unresponsive or the connection
+    /// failed.
     pub(crate) fn is_silence(&self) -> bool {
         let nobody_spoke = self.reason == ErrorReason::Unspecified;
         nobody_spoke && self.is_retryable() && self.retry_after.is_none()
     }
 
-    /// Whether another endpoint would say the same: a leader that is full or limits somebody does so at every edge. An edge
-    /// that is full itself is left.
+    /// Returns true if any other endpoint would return the same error. A leader's rate and capacity
+    /// limits apply through every edge, whereas an edge's own capacity limit does not.
     pub(crate) fn is_same_elsewhere(&self) -> bool {
         let told_by_leader = matches!(
             self.reason,
@@ -205,7 +213,8 @@ impl CallError {
         told_by_leader && !self.is_of_full_node()
     }
 
-    /// Whether what ended a stream lies behind its endpoint, which goes on to the next leader as well as any other.
+    /// Returns true if a stream ended for a reason other than its endpoint, such as a leader
+    /// change. That endpoint can reach the new leader as well as any other.
     pub(crate) fn is_behind_endpoint(&self) -> bool {
         matches!(
             self.reason,
@@ -213,7 +222,7 @@ impl CallError {
         )
     }
 
-    /// Whether the endpoint itself should be left alone for a while.
+    /// Returns true if the endpoint itself is at fault and should be avoided for a while.
     pub(crate) fn blames_endpoint(&self) -> bool {
         match self.reason {
             ErrorReason::NodeDraining | ErrorReason::ClusterForming | ErrorReason::WrongCluster => {
@@ -232,7 +241,7 @@ fn reason_from_name(name: &str) -> ErrorReason {
 
 fn kind_of(reason: ErrorReason, retry_after: Option<Duration>) -> Kind {
     match reason {
-        // The site that has stored it sends it on.
+        // The site that spooled the message will forward it later.
         ErrorReason::OutcomeUnknown | ErrorReason::StoredHere => Kind::OutcomeUnknown,
         ErrorReason::NotLeader
         | ErrorReason::QuorumLost
@@ -316,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_and_its_values_come_from_the_error_info() {
+    fn reason_and_metadata_come_from_error_info() {
         let error = CallError::from_status(&status("NOT_LEADER", None));
         assert_eq!(error.reason, ErrorReason::NotLeader);
         assert_eq!(error.leader_hint(), Some("fra-n1"));
@@ -326,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_refusal_is_final() {
+    fn domain_refusal_is_not_retryable() {
         let error = CallError::from_status(&status("OFFER_ENDED", None));
         assert_eq!(error.kind, Kind::Refused);
         assert!(!error.is_retryable());
@@ -334,14 +343,14 @@ mod tests {
     }
 
     #[test]
-    fn any_answer_with_a_retry_hint_may_be_asked_again() {
+    fn error_with_retry_hint_is_retryable() {
         let error = CallError::from_status(&status("MACHINE_DEFECT", Some(Duration::from_secs(2))));
         assert_eq!(error.kind, Kind::Later);
         assert_eq!(error.retry_after, Some(Duration::from_secs(2)));
     }
 
     #[test]
-    fn an_unknown_outcome_is_told_from_a_definite_no() {
+    fn unknown_outcome_is_distinct_from_refusal() {
         let unknown = CallError::from_status(&status("OUTCOME_UNKNOWN", None));
         assert_eq!(unknown.kind, Kind::OutcomeUnknown);
         let bare = CallError::from_status(&Status::unavailable("gone"));
@@ -350,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn another_domain_is_not_our_reason() {
+    fn error_info_from_other_domain_is_ignored() {
         let details = ErrorDetails::with_error_info("NOT_LEADER", "elsewhere", HashMap::new());
         let status = Status::with_error_details(Code::Internal, "x", details);
         let error = CallError::from_status(&status);

@@ -1,6 +1,7 @@
-//! Supervisors: lists, acts, explanations, and the counters of the floor as they change.
-//! Promise: a list is read whole, page by page; a watch resumes at another endpoint by itself.
-//! Not here: how the floor looks (`cli`).
+//! The supervisor API: listings, supervisor actions, routing explanations and real-time statistics.
+//!
+//! The list helpers read every page. A statistics watch fails over to another endpoint
+//! automatically. Display is left to the `cli` crate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +18,15 @@ use crate::error::{CallError, Kind};
 use crate::pool::{Lease, Wish};
 use crate::unary::calls;
 
-/// Agents asked for at once.
+/// Number of agents requested per page.
 const PAGE_AGENTS: u32 = 1_000;
-/// Conversations asked for at once.
+/// Number of conversations requested per page.
 const PAGE_CONVERSATIONS: u32 = 1_000;
-/// A hundred thousand agents, or conversations; more is a server at fault.
+/// Maximum number of pages to read. More than 100,000 agents or conversations indicates a server
+/// bug.
 const PAGES_MAX: usize = 100;
 
-/// Asks for one page after the other. `add` takes each and says where the next one begins.
+/// Fetches every page of a listing. `add` consumes each page and returns the token of the next one.
 async fn to_its_end<P, F: Future<Output = Result<P, CallError>>>(
     page: impl Fn(String) -> F,
     mut add: impl FnMut(P) -> String,
@@ -36,11 +38,11 @@ async fn to_its_end<P, F: Future<Output = Result<P, CallError>>>(
             return Ok(());
         }
     }
-    let message = format!("the list does not end after {PAGES_MAX} pages");
+    let message = format!("the list exceeds the limit of {PAGES_MAX} pages");
     Err(CallError::local(Kind::Defect, message))
 }
 
-/// What supervisors see and do.
+/// Client for supervisor operations, such as monitoring queues and reassigning conversations.
 #[derive(Clone)]
 pub struct Supervisor {
     core: Arc<Core>,
@@ -52,49 +54,51 @@ impl Supervisor {
     }
 
     calls! { FloorServiceClient<Channel>;
-        /// Lists queues, worst first.
+        /// Lists queues, worst performing first.
         list_queues(api::ListQueuesRequest) -> api::ListQueuesResponse, Reads;
-        /// Shows one queue with the head of its line.
+        /// Returns one queue and the conversations at its head.
         get_queue(api::GetQueueRequest) -> api::GetQueueResponse, Reads;
         /// Lists one page of agents.
         list_agents(api::ListAgentsRequest) -> api::ListAgentsResponse, Reads;
-        /// Lists one page of shifts: who works at a time, and who may be called in.
+        /// Lists one page of shifts: the agents scheduled at a given time, and those who can be
+        /// called in.
         list_shifts(api::ListShiftsRequest) -> api::ListShiftsResponse, Reads;
-        /// Shows one agent with the conversations that the agent holds.
+        /// Returns one agent and their assigned conversations.
         get_agent(api::GetAgentRequest) -> api::GetAgentResponse, Reads;
         /// Lists one page of conversations.
         list_conversations(api::ListConversationsRequest) -> api::ListConversationsResponse, Reads;
-        /// Shows one conversation with the receipts of its routing decisions.
+        /// Returns one conversation and its routing decisions.
         get_conversation(api::GetConversationRequest) -> api::GetConversationResponse, Reads;
-        /// Finds archived conversations, newest first, one page.
+        /// Searches archived conversations and returns one page, newest first.
         search_archive(api::SearchArchiveRequest) -> api::SearchArchiveResponse, Reads;
-        /// Sums up what ended in queues on days that were.
+        /// Returns a historical report on ended conversations, by queue and day.
         get_report(api::GetReportRequest) -> api::GetReportResponse, Reads;
-        /// Ends a conversation on a supervisor's word.
+        /// Ends a conversation on behalf of a supervisor.
         end_conversation(api::EndConversationRequest) -> api::EndConversationResponse, Changes;
-        /// Passes a conversation on to a line or to one agent.
+        /// Transfers a conversation to a queue or to a specific agent.
         transfer_conversation(api::FloorServiceTransferConversationRequest) -> api::FloorServiceTransferConversationResponse, Changes;
-        /// Takes a conversation from its agent, back to its old place.
+        /// Takes a conversation away from its agent and requeues it at its original queue position.
         requeue_conversation(api::RequeueConversationRequest) -> api::RequeueConversationResponse, Changes;
-        /// Offers waiting work to one agent, ahead of the line.
+        /// Offers a waiting conversation to a specific agent, ahead of the queue order.
         assign_conversation(api::AssignConversationRequest) -> api::AssignConversationResponse, Changes;
-        /// Puts back a conversation that was set aside after a defect.
+        /// Returns a conversation to service after it was quarantined because of a bug.
         release_conversation(api::ReleaseConversationRequest) -> api::ReleaseConversationResponse, Changes;
-        /// Sets an agent not ready, or ready again where a supervisor had set the agent not ready.
+        /// Sets an agent's status to not ready, or back to ready if a supervisor had set it to not
+        /// ready.
         set_agent_intent(api::SetAgentIntentRequest) -> api::SetAgentIntentResponse, Changes;
-        /// Puts an agent into another group than the floor plan says, for now.
+        /// Temporarily overrides the assignment that the routing configuration gives an agent.
         set_agent_group(api::SetAgentGroupRequest) -> api::SetAgentGroupResponse, Changes;
         /// Pauses a queue.
         pause_queue(api::PauseQueueRequest) -> api::PauseQueueResponse, Changes;
-        /// Lets a queue go on that a supervisor has paused.
+        /// Resumes a queue that a supervisor paused.
         resume_queue(api::ResumeQueueRequest) -> api::ResumeQueueResponse, Changes;
-        /// Says why a conversation waits, and why it went where it went.
+        /// Explains why a conversation is waiting and how it was routed.
         explain_conversation(api::ExplainConversationRequest) -> api::ExplainConversationResponse, Reads;
-        /// Says why an agent has no work, or no more.
+        /// Explains why an agent is not receiving work, or not receiving more.
         explain_agent(api::ExplainAgentRequest) -> api::ExplainAgentResponse, Reads;
     }
 
-    /// All agents, of one site or (empty) of all, as one page.
+    /// Returns all agents of `site` (or of all sites, if it is empty), merged into one page.
     pub async fn agents(&self, site: &str) -> Result<api::ListAgentsResponse, CallError> {
         let mut all = api::ListAgentsResponse::default();
         let page = |page_token| {
@@ -107,7 +111,8 @@ impl Supervisor {
         let add = |page: api::ListAgentsResponse| {
             all.agents.extend(page.agents);
             all.applied_index = page.applied_index;
-            // A cell that was missing once may have been there for the next page.
+            // A cell can be missing from one page and present in the next, so accumulate across
+            // pages.
             all.missing_cells.extend(page.missing_cells);
             all.missing_cells.dedup();
             page.next_page_token
@@ -116,7 +121,7 @@ impl Supervisor {
         Ok(all)
     }
 
-    /// All conversations that have not ended, longest waiting first, as one page.
+    /// Returns all open conversations, longest waiting first, merged into one page.
     pub async fn conversations(&self) -> Result<api::ListConversationsResponse, CallError> {
         let mut all = api::ListConversationsResponse::default();
         let page = |page_token| {
@@ -137,7 +142,8 @@ impl Supervisor {
         Ok(all)
     }
 
-    /// All shifts at a time (Unix milliseconds, 0 for now), of one site or (empty) of all, as one page.
+    /// Returns all shifts at `at_wall_ms` (Unix milliseconds, or 0 for now) for `site` (or for all
+    /// sites, if it is empty), merged into one page.
     pub async fn shifts(
         &self,
         at_wall_ms: u64,
@@ -161,7 +167,8 @@ impl Supervisor {
         Ok(all)
     }
 
-    /// Follows the counters; at most one view in `every_ms` (0 for one a second).
+    /// Subscribes to real-time statistics, with at most one update every `every_ms` milliseconds (0
+    /// means once per second).
     pub fn watch(&self, every_ms: u32) -> Floor {
         Floor {
             core: self.core.clone(),
@@ -176,13 +183,14 @@ impl Supervisor {
     }
 }
 
-/// The counters of the floor, followed.
+/// A subscription to the contact center's real-time statistics.
 pub struct Floor {
     core: Arc<Core>,
     every_ms: u32,
     agents: bool,
     stream: Option<(Lease, Streaming<api::WatchFloorResponse>)>,
-    /// How long the server may say nothing, by its own word; the first view comes at once.
+    /// The maximum time until the next update, as announced by the server. Zero at first, because
+    /// the first update is immediate.
     silence_max: Duration,
     backoff: Backoff,
     wish: Wish,
@@ -190,14 +198,15 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// With a row for every agent who is logged in.
+    /// Includes a row for every logged-in agent in each update.
     #[must_use]
     pub fn with_agents(mut self) -> Self {
         self.agents = true;
         self
     }
 
-    /// The next view, from whichever endpoint works; an error when none has for too long.
+    /// Waits for the next update, failing over between endpoints as needed. Returns an error if it
+    /// is not retryable or all endpoints have been down for too long.
     pub async fn next(&mut self) -> Result<api::FloorView, CallError> {
         loop {
             let error = match self.attempt().await {
@@ -229,7 +238,7 @@ impl Floor {
             self.open().await?;
             self.silence_max = Duration::ZERO;
         }
-        // The way to us may take as long as an answer.
+        // Allow one attempt timeout on top for network delay.
         let patience = self.silence_max + self.core.options.attempt_timeout;
         let Some((_, stream)) = &mut self.stream else {
             return Err(CallError::local(Kind::Defect, "the stream was not opened"));
@@ -254,7 +263,7 @@ impl Floor {
             }
             None => Err(CallError::local(
                 Kind::OutcomeUnknown,
-                "the stream fell silent",
+                "the stream stopped delivering updates",
             )),
         }
     }
@@ -273,7 +282,7 @@ impl Floor {
                 return Ok(());
             }
             Ok(Err(status)) => CallError::from_status(&status),
-            Err(_) => CallError::local(Kind::OutcomeUnknown, "the endpoint did not answer"),
+            Err(_) => CallError::local(Kind::OutcomeUnknown, "the endpoint did not respond"),
         };
         if error.blames_endpoint() {
             self.core.pool.failed(&lease);
@@ -288,7 +297,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_list_is_read_to_its_end() {
+    async fn reads_all_pages() {
         let pages = [("", 1_000, "a"), ("a", 1_000, "b"), ("b", 1, "")];
         let page = |token: String| {
             let found = pages.iter().find(|(begins, _, _)| *begins == token);

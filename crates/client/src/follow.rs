@@ -1,7 +1,12 @@
-//! Followed streams: one loop that waits and does what the kind's step decides.
-//! Promise: ends when the handle is dropped, the stream is refused or nothing works for too long; while
-//! the reader has no room, the stream is not read.
-//! Not here: what a message means (`attach::step`, `desk::step`), opening a stream (`link`).
+//! The event loop shared by all resumable streams. It performs the I/O that a stream's state
+//! machine requests.
+//!
+//! The loop ends when the handle is dropped, the server refuses the stream, or all endpoints are
+//! down for too long. It applies backpressure: the stream is not read while the event channel is
+//! full.
+//!
+//! The state machines are in `conversation_stream::state` and `agent_session::state`. Reconnection
+//! is in `reconnect`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,78 +23,80 @@ use crate::call::Core;
 use crate::error::CallError;
 use crate::link::{Link, Opening};
 
-/// The state of one kind of stream, which decides without waiting.
+/// The protocol logic of one type of stream, as a state machine without I/O.
 pub(crate) trait Steps: Sized + Send + 'static {
-    /// What goes up.
+    /// A message from the client to the server.
     type Up: Send + 'static;
-    /// What comes down.
+    /// A message from the server to the client.
     type Down: Send + 'static;
-    /// What the handle asks for.
+    /// A command from the caller's handle.
     type Command: Send + 'static;
-    /// What the reader gets.
+    /// An event delivered to the caller.
     type Event: Send + 'static;
-    /// How something that was asked for ended.
+    /// The result of a command.
     type Settled: Send + 'static;
-    /// What can be asked for beside the stream while that is down.
+    /// A request that can be sent as a unary call while the stream is down.
     type Aside: Send + 'static;
 
-    /// The first message of a stream.
+    /// Returns the first message to send on a new stream.
     fn begin(&self) -> Self::Up;
-    /// Takes over what the handle asks for.
+    /// Handles a command from the caller.
     fn on_command(&mut self, command: Self::Command) -> Vec<Step<Self>>;
-    /// What a message of the server means.
+    /// Handles a message from the server.
     fn on_message(&mut self, now: Instant, message: Self::Down) -> Vec<Step<Self>>;
-    /// The stream broke: what is on the way is to be sent again.
+    /// Handles a broken stream. In-flight requests must be resent.
     fn on_broke(&mut self, error: &CallError) -> Vec<Step<Self>>;
-    /// The time of [`Steps::wakes_at`] has come.
+    /// Handles the timer set by [`StreamStateMachine::next_deadline`].
     fn on_clock(&mut self, now: Instant) -> Vec<Step<Self>>;
-    /// When [`Steps::on_clock`] or [`Steps::due`] has something to do.
+    /// Returns the next time at which [`StreamStateMachine::on_timer`] or
+    /// [`StreamStateMachine::next_request`] has work to do.
     fn wakes_at(&self) -> Option<Instant>;
-    /// Since when the server owes an answer that a node which lives gives within moments, or says why not; none where it may have
-    /// to wait for others.
+    /// Returns when the client started waiting for a response that a live node would send promptly.
+    /// Returns `None` if no response is pending, or if the node may have to wait for other nodes.
     fn answer_due_since(&self) -> Option<Instant>;
-    /// The next message that is due up; asked until there is none.
+    /// Returns the next message to send. The event loop calls this until it returns `None`.
     fn due(&mut self, now: Instant) -> Option<Self::Up>;
-    /// Ends for good: everything that waits gets its answer, then the reader gets the end.
+    /// Ends the stream permanently. Fails all pending requests, then emits the final event.
     fn end(&mut self, error: CallError) -> Vec<Step<Self>>;
-    /// The stream works at `address`, at first or again.
+    /// Returns the event reporting that the stream connected or reconnected to `address`.
     fn resumed(&self, address: String) -> Self::Event;
-    /// Nothing follows.
+    /// Returns the final event of the stream.
     fn ended(error: CallError) -> Self::Event;
 }
 
-/// How the stream of such a state is opened.
+/// The gRPC calls behind one type of stream.
 pub(crate) trait Followed: Steps {
-    /// Messages that may wait for the connection.
+    /// Capacity of the buffer for outgoing messages.
     const UP_BOUND: usize;
 
     /// Opens a stream on a connection.
     fn open(channel: Channel, up: Request<ReceiverStream<Self::Up>>) -> Opening<Self::Down>;
-    /// Asks beside the stream; what comes of it is a command.
+    /// Sends `request` as a unary call while the stream is down. The result comes back as a
+    /// command.
     fn aside(core: Arc<Core>, asked: Self::Aside) -> BoxFuture<'static, Self::Command>;
 }
 
-/// What the loop does next, in order.
+/// An instruction from a state machine to the event loop, which runs them in order.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "a step lives for a moment")]
+#[allow(clippy::large_enum_variant, reason = "steps are short-lived")]
 pub(crate) enum Step<K: Steps> {
-    /// Hand the event to the reader.
+    /// Deliver an event to the caller.
     Emit(K::Event),
-    /// Tell the caller how what it asked for ended.
+    /// Return the result of a command to the caller.
     Settle(oneshot::Sender<K::Settled>, K::Settled),
-    /// Send up what is lost when the stream is down.
+    /// Send a message that may be dropped if the stream is down.
     Say(K::Up),
-    /// Ask for this beside the stream; one thing at a time.
+    /// Send a request as a unary call. Only one runs at a time.
     Aside(K::Aside),
-    /// The stream is accepted.
+    /// The server accepted the stream and listed these endpoints.
     Welcomed(Vec<api::Endpoint>),
-    /// Give the stream up and open another one.
+    /// Close the current stream and open a new one.
     Reconnect(CallError, Vec<api::Endpoint>),
-    /// Stop for good.
+    /// Stop permanently.
     End(CallError),
 }
 
-/// All that can happen to a followed stream.
+/// An input that wakes the event loop.
 enum Input<K: Steps> {
     Asked(K::Command),
     Answered(K::Command),
@@ -106,14 +113,15 @@ struct Follower<K: Steps> {
     link: Link<K::Up, K::Down>,
     commands: mpsc::Receiver<K::Command>,
     events: mpsc::Sender<K::Event>,
-    /// What is being asked beside the stream.
+    /// The unary fallback call in flight, if any.
     aside: Option<BoxFuture<'static, K::Command>>,
-    /// Events for which the reader's queue had no room; while there are any, the stream is not read.
+    /// Events that did not fit in the event channel. The stream is not read until they are
+    /// delivered.
     backlog: VecDeque<K::Event>,
     ended: bool,
 }
 
-/// Follows one stream to its end.
+/// Runs the event loop of one stream until it ends.
 pub(crate) async fn follow<K: Followed>(
     core: Arc<Core>,
     state: K,
@@ -160,7 +168,7 @@ impl<K: Followed> Follower<K> {
         tokio::select! {
             biased;
             () = self.events.closed() => Input::HandleDropped,
-            // Before what is asked: a caller that never pauses holds back no heartbeat.
+            // Check the timer before commands, so that a busy caller cannot starve heartbeats.
             () = clock => Input::Clock,
             command = self.commands.recv(), if !self.ended => {
                 command.map_or(Input::HandleDropped, Input::Asked)
@@ -200,7 +208,8 @@ impl<K: Followed> Follower<K> {
             return;
         }
         while let Some(message) = self.state.due(now) {
-            // A full queue means that the connection takes nothing: the attempt time-out moves on.
+            // A full buffer means that the connection is stalled. The attempt timeout will trigger
+            // a reconnect.
             self.link.send(message);
         }
     }
@@ -209,7 +218,7 @@ impl<K: Followed> Follower<K> {
         match step {
             Step::Emit(event) => self.emit(event),
             Step::Settle(answer, result) => {
-                // The caller may have stopped waiting; what it asked for has its end all the same.
+                // The caller may have stopped waiting. The request is complete either way.
                 answer.send(result).ok();
             }
             Step::Say(message) => {

@@ -1,8 +1,11 @@
-//! Hedges: a call that is asked at a second endpoint because the first one gives no sign of life.
-//! Promise: at most two endpoints are asked at a time; no call is asked twice because the cluster is slow or has no leader; where
-//! nobody can be reached, those that are stay a small part of all.
-//! Not here: telling who lives (`sign`), what an answer means for the call (`call`), which endpoint is the second one (`pool`),
-//! streams (`link`).
+//! Request hedging: sends a call to a second endpoint when the first one fails a health probe.
+//!
+//! At most two attempts are in flight at a time. A call is never hedged merely because the cluster
+//! is slow or has no leader. If no endpoint is reachable, a budget limits hedges to a small
+//! fraction of calls.
+//!
+//! See `health_probe` for liveness detection, `call` for how responses are interpreted, `pool` for
+//! the choice of the second endpoint, and `reconnect` for streams.
 
 use std::future::{Future, pending};
 use std::pin::Pin;
@@ -17,24 +20,27 @@ use crate::pool::Lease;
 use crate::seams::Seams;
 use crate::sign::{Sign, Signs};
 
-/// An endpoint that has said nothing for so long while it is asked is asked for a sign of life, and has a second one asked beside
-/// it if none comes: 0.9 s after the call began. Most calls take two round trips between sites at most, and are answered by
-/// then. Keepalive gives up the connection to a machine without power only after up to 3.5 s.
+/// How long an endpoint may be silent during a call before it is probed. If the probe gets no
+/// response, the call is hedged 0.9 s after it started.
+///
+/// Most calls take at most two inter-site round trips and finish by then. Keepalive alone needs up
+/// to 3.5 s to detect a powered-off machine.
 const QUIET_AFTER: Duration = Duration::from_millis(450);
-/// A call that may not be asked twice yet looks again after this long: meanwhile another one may have shown that its endpoint
-/// is gone.
+/// How long to wait before checking again when a call could not be hedged. By then, another call
+/// may have shown that the endpoint is down.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// One call in so many may be asked twice: when the client itself has lost its network every endpoint is silent, and what it
-/// asks then comes to all of them at once when the network is back.
+/// One in this many calls may be hedged. If the client loses its own network, every endpoint looks
+/// unresponsive, and unlimited hedges would all arrive together when the network returns.
 const CALLS_PER_HEDGE: u32 = 10;
-/// So many may be at once, saved up while all was well: all that a person's client has under way, and enough of what a
-/// server's has to find out that an endpoint is gone. Then the others may follow (`Pool::beside`).
+/// Maximum burst of hedges that the budget can accumulate. This covers all in-flight calls of an
+/// interactive client, and enough calls of a server-side client to detect a dead endpoint. The
+/// remaining calls then hedge for free (see `EndpointPool::pick_hedge`).
 const HEDGES_SAVED_MAX: u32 = 10;
 
-/// How many calls of a client may be asked twice.
+/// A token bucket that limits how many of a client's calls are hedged.
 pub(crate) struct Budget {
-    /// Calls that have not been used for a hedge.
+    /// Available tokens. Each call adds one, and each hedge costs `CALLS_PER_HEDGE`.
     calls: Mutex<u32>,
 }
 
@@ -47,13 +53,13 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// A call begins.
+    /// Adds a token for a call that is starting.
     pub(crate) fn called(&self) {
         let mut calls = self.calls.lock();
         *calls = (*calls + 1).min(HEDGES_SAVED_MAX * CALLS_PER_HEDGE);
     }
 
-    /// Whether one more call may be asked twice; then it counts.
+    /// Spends the tokens for one hedge. Returns false if there are not enough.
     pub(crate) fn take(&self) -> bool {
         let mut calls = self.calls.lock();
         let may = *calls >= CALLS_PER_HEDGE;
@@ -64,7 +70,7 @@ impl Budget {
     }
 }
 
-/// One endpoint that is asked.
+/// One in-flight attempt of a call at one endpoint.
 pub(crate) struct Attempt<F> {
     pub(crate) lease: Lease,
     answer: Pin<Box<F>>,
@@ -74,7 +80,7 @@ pub(crate) struct Attempt<F> {
 }
 
 impl<F> Attempt<F> {
-    /// Asks from now on, for so long at most.
+    /// Starts an attempt that times out after `time_limit`.
     pub(crate) fn new(lease: Lease, patience: Duration, answer: F) -> Self {
         Self {
             lease,
@@ -85,38 +91,39 @@ impl<F> Attempt<F> {
         }
     }
 
-    /// When its endpoint is to be looked at first.
+    /// Returns when the endpoint's liveness should first be checked.
     pub(crate) fn first_look_at(&self) -> Instant {
         self.begun + QUIET_AFTER
     }
 
-    /// Looks at its endpoint. One that has given a sign of life does what it can: what becomes of it later keepalive finds out.
+    /// Checks the endpoint's liveness, probing it if necessary. Once it has responded to a probe,
+    /// later failures are left to keepalive.
     pub(crate) fn look(&mut self, seams: &Seams) -> Sign {
         self.signs.look(&self.lease, self.begun, seams)
     }
 
-    /// Whether its endpoint gives no sign of life.
+    /// Returns true if the endpoint failed its health probe.
     pub(crate) fn is_silent(&self) -> bool {
         self.signs.is_missing(&self.lease)
     }
 }
 
-/// When to look again at an endpoint that is silent, where nobody could be asked beside it.
+/// Returns when to check an unresponsive endpoint again after a hedge was not possible.
 pub(crate) fn look_again_at() -> Instant {
     Instant::now() + LOOK_AGAIN
 }
 
-/// What happens while endpoints are asked.
+/// An event that occurs while attempts are in flight.
 pub(crate) enum Next<A> {
-    /// The first one has answered, or has not in its time.
+    /// The first attempt completed or timed out.
     First(Result<A, CallError>),
-    /// The second one has.
+    /// The hedged attempt completed or timed out.
     Second(Result<A, CallError>),
-    /// It is time to look at the first one.
+    /// It is time to check the liveness of the first endpoint.
     Look,
 }
 
-/// Waits for what happens next. May be dropped at any await and called again.
+/// Waits for an attempt to complete or for the next liveness check. This function is cancel safe.
 pub(crate) async fn next<F, A>(
     first: &mut Attempt<F>,
     second: &mut Option<Attempt<F>>,
@@ -156,7 +163,7 @@ where
         Err(_) => Err(CallError::local(
             Kind::OutcomeUnknown,
             format!(
-                "{} did not answer within {patience:?}",
+                "{} did not respond within {patience:?}",
                 attempt.lease.address
             ),
         )),
@@ -168,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenth_of_all_calls_may_be_asked_twice_and_ten_at_once_after_a_quiet_time() {
+    fn budget_allows_ten_percent_with_burst_of_ten() {
         let budget = Budget::default();
         let at_once = || (0..1_000).filter(|_| budget.take()).count();
         assert_eq!(at_once(), 10);
@@ -178,6 +185,6 @@ mod tests {
         });
         assert_eq!(each.filter(|may| *may).count(), 100);
         (0..1_000).for_each(|_| budget.called());
-        assert_eq!(at_once(), 10, "no more is saved up than that");
+        assert_eq!(at_once(), 10, "the burst size is capped");
     }
 }

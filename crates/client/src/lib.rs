@@ -1,8 +1,21 @@
-//! The SDK: customers, agents, supervisors and operators of a cluster, through any of its nodes.
-//! Promise: a call that is retried keeps its request id; a stream resumes at any endpoint from its
-//! cursor with neither gap nor repeat; one message of a conversation at a time is on the way; every
-//! queue, wait and retry has a bound; nothing is asked of the machine but through [`Seams`].
-//! Not here: what the calls mean (`domain`), how they look on a screen (`cli`).
+//! The Rust SDK for Antiphon. It serves customers, agents, supervisors and operators through any
+//! node of a cluster.
+//!
+//! Create a [`Client`], then get the handle for a role: [`Customer`], [`Agent`], [`Supervisor`] or
+//! [`Operator`]. All handles share one pool of endpoints and connections. Unary calls go through a
+//! retry loop with backoff and hedging. The two resumable streams, [`Conversation`] and
+//! [`AgentSession`], are state machines run by a common event loop.
+//!
+//! The SDK guarantees the following:
+//!
+//! - A retried call keeps its request ID, so retries are idempotent.
+//! - A stream resumes from its cursor at any endpoint, without gaps or duplicates.
+//! - Only one message per conversation is in flight at a time.
+//! - Every queue, wait and retry loop is bounded.
+//! - Networking, randomness and task spawning all go through [`ClientDeps`].
+//!
+//! The server-side behavior of the calls is in the `acd` crate, and the command-line interface is
+//! in `cli`.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), client::CallError> {
@@ -16,7 +29,7 @@
 //!         ..Default::default()
 //!     })
 //!     .await?;
-//! let mut conversation = customer.attach(&opened.conversation_id, 0);
+//! let mut conversation = customer.stream_conversation(&opened.conversation_id, 0);
 //! while let Some(event) = conversation.next().await {
 //!     println!("{event:?}");
 //! }
@@ -63,15 +76,17 @@ pub use seams::{BoxIo, Dial, Io, Seams, Source, Spawn};
 
 use crate::call::Core;
 
-/// A connection to a cluster: several endpoints, of which one at a time is used. Cheap to clone;
-/// clones share connections, and the order and health of the endpoints.
+/// A client for one cluster. It knows several endpoints and uses one at a time.
+///
+/// Cheap to clone. Clones share connections, endpoint order and endpoint health.
 #[derive(Clone)]
 pub struct Client {
     core: Arc<Core>,
 }
 
 impl Client {
-    /// A client of the cluster behind `endpoints` (`host:port`, best first). Nothing is dialled yet.
+    /// Creates a client for the cluster at `endpoints` (`host:port`, in order of preference).
+    /// Connections are opened lazily.
     pub fn connect<I, A>(endpoints: I, options: Options) -> Result<Self, CallError>
     where
         I: IntoIterator<Item = A>,
@@ -80,7 +95,7 @@ impl Client {
         Self::connect_with(endpoints, options, Seams::default())
     }
 
-    /// The same with a given connector, random source and spawner.
+    /// Creates a client with a custom connector, random source and task spawner.
     pub fn connect_with<I, A>(
         endpoints: I,
         options: Options,
@@ -97,28 +112,28 @@ impl Client {
         })
     }
 
-    /// What customers do.
+    /// Returns the handle for customer operations.
     pub fn customer(&self) -> Customer {
         Customer::new(self.core.clone())
     }
 
-    /// What agents do.
+    /// Returns the handle for agent operations.
     pub fn agent(&self) -> Agent {
         Agent::new(self.core.clone())
     }
 
-    /// What supervisors see and do.
+    /// Returns the handle for supervisor operations.
     pub fn supervisor(&self) -> Supervisor {
         Supervisor::new(self.core.clone())
     }
 
-    /// What operators do.
+    /// Returns the handle for cluster administration.
     pub fn operator(&self) -> Operator {
         Operator::new(self.core.clone())
     }
 
-    /// The same client for what is a part of a trace: each of its calls, and each stream that it opens, carries
-    /// this W3C `traceparent`. Clones and handles made from it share it, and the connections with this one.
+    /// Returns a client that attaches the W3C `traceparent` header to every call and stream. It
+    /// shares connections with this client, and its clones and handles inherit the header.
     pub fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
         let core = self.core.traced(traceparent)?;
         Ok(Self {
@@ -126,12 +141,13 @@ impl Client {
         })
     }
 
-    /// A new request id: a random UUID.
+    /// Generates a new request ID, which is a random UUID.
     pub fn request_id(&self) -> String {
         self.core.request_id()
     }
 
-    /// The addresses known by now, best first: those given, then those that the cluster named.
+    /// Returns the known endpoint addresses in order of preference: the configured ones, then those
+    /// discovered from the cluster.
     pub fn addresses(&self) -> Vec<String> {
         self.core.pool.addresses()
     }

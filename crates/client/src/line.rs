@@ -1,7 +1,8 @@
-//! Lines: how far a connection to an endpoint has come, and when its other end has last spoken.
-//! Promise: it counts as good once the other end has spoken; that it was taken says little, for the system takes connections
-//! for a process that hangs.
-//! Not here: what follows from it (`sign`, `link`), the connections themselves (`pool`).
+//! Tracks the state of a connection and when the peer last sent data.
+//!
+//! A connection counts as healthy only after the peer has sent data. An accepted connection means
+//! little, because the operating system accepts connections even for a hung process. `health_probe`
+//! and `reconnect` act on this state, and `pool` owns the connections.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -15,29 +16,29 @@ use tokio::time::Instant;
 
 use crate::seams::BoxIo;
 
-/// What is known of the other end.
+/// How far a connection has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Contact {
-    /// It has not taken the connection.
+    /// The peer has not accepted the connection.
     Nothing = 0,
-    /// It has taken the connection.
+    /// The peer accepted the connection but has sent nothing.
     Taken = 1,
-    /// It has said something.
+    /// The peer has sent data.
     Speaks = 2,
 }
 
-/// One connection and those that follow it to the same endpoint. Clones tell of the same one.
+/// Activity on one connection to an endpoint, across reconnects. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Line(Arc<Noted>);
 
 struct Noted {
     contact: AtomicU8,
-    /// When the line was made.
+    /// When tracking started.
     since: Instant,
-    /// When the other end has last said something, microseconds after that.
+    /// When the peer last sent data, in microseconds after `since`.
     heard_us: AtomicU64,
-    /// When it was last asked for a sign of life, likewise.
+    /// When the peer was last probed, in microseconds after `since`.
     asked_us: AtomicU64,
 }
 
@@ -53,7 +54,7 @@ impl Default for Line {
 }
 
 impl Line {
-    /// How far it has come.
+    /// Returns how far the connection has progressed.
     pub(crate) fn contact(&self) -> Contact {
         match self.0.contact.load(Ordering::Relaxed) {
             0 => Contact::Nothing,
@@ -62,7 +63,7 @@ impl Line {
         }
     }
 
-    /// When the other end has last said something; when the line was made if it never has.
+    /// Returns when the peer last sent data, or when tracking started if it has sent none.
     pub(crate) fn heard(&self) -> Instant {
         self.0.since + Duration::from_micros(self.0.heard_us.load(Ordering::Relaxed))
     }
@@ -71,7 +72,7 @@ impl Line {
         self.0.contact.store(contact as u8, Ordering::Relaxed);
     }
 
-    /// The other end says something now.
+    /// Records that data was just received from the peer.
     fn speaks(&self) {
         self.0.heard_us.store(self.now_us(), Ordering::Relaxed);
         self.note(Contact::Speaks);
@@ -81,8 +82,8 @@ impl Line {
         u64::try_from(self.0.since.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Whether the other end is to be asked for a sign of life: it has taken the connection, and nobody has asked since it last
-    /// said something. Then it counts as asked.
+    /// Returns true, and records the probe, if the peer should be probed now. That is the case if
+    /// it accepted the connection and has not been probed since it last sent data.
     pub(crate) fn takes_question(&self) -> bool {
         let asked_us = self.0.asked_us.load(Ordering::Relaxed);
         let is_new = asked_us <= self.0.heard_us.load(Ordering::Relaxed);
@@ -93,19 +94,19 @@ impl Line {
         takes
     }
 
-    /// It is dialled, at first or again.
+    /// Records the start of a connection attempt.
     pub(crate) fn dialled(&self) {
         self.note(Contact::Nothing);
     }
 
-    /// The endpoint has taken the connection; what comes on it is noted from now on.
+    /// Records that the endpoint accepted the connection, and wraps `io` to track received data.
     pub(crate) fn taken(self, io: BoxIo) -> Heard {
         self.note(Contact::Taken);
         Heard { io, line: self }
     }
 }
 
-/// A connection that notes when its other end speaks.
+/// A connection wrapper that records when data is received.
 pub(crate) struct Heard {
     io: BoxIo,
     line: Line,
@@ -163,7 +164,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_that_was_only_taken_does_not_speak_until_its_other_end_does() {
+    async fn connection_is_responsive_only_after_peer_sends_data() {
         let line = Line::default();
         assert_eq!(line.contact(), Contact::Nothing);
         let (near, mut far) = duplex(64);
@@ -175,18 +176,18 @@ mod tests {
         heard.read_exact(&mut said).await.expect("five bytes");
         assert_eq!(line.contact(), Contact::Speaks);
         line.dialled();
-        assert_eq!(line.contact(), Contact::Nothing, "another connection");
+        assert_eq!(line.contact(), Contact::Nothing, "reconnecting resets the state");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_knows_when_its_other_end_has_last_spoken() {
+    async fn tracks_when_peer_last_sent_data() {
         let line = Line::default();
         let made = line.heard();
         let (near, mut far) = duplex(64);
         let mut heard = line.clone().taken(Box::new(near));
         tokio::time::advance(Duration::from_secs(2)).await;
         heard.write_all(b"hello").await.expect("room");
-        assert_eq!(line.heard(), made, "what we say does not count");
+        assert_eq!(line.heard(), made, "outgoing data does not count");
         far.write_all(b"hello").await.expect("room");
         let mut said = [0; 5];
         heard.read_exact(&mut said).await.expect("five bytes");
@@ -194,10 +195,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_other_end_is_asked_for_a_sign_of_life_once_in_each_silence() {
+    async fn peer_is_probed_once_per_silent_period() {
         let line = Line::default();
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(!line.takes_question(), "nobody has taken the connection");
+        assert!(!line.takes_question(), "the connection has not been accepted");
         let (near, _far) = duplex(64);
         let _heard = line.clone().taken(Box::new(near));
         assert_eq!(

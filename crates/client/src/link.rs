@@ -1,8 +1,13 @@
-//! Links: one bidirectional stream that is opened again at another endpoint whenever it breaks.
-//! Promise: one stream at a time; while an endpoint says nothing at all, a second one is tried beside it, never a third; a change
-//! of leader sends no stream away from an endpoint that works; opening, first answer, silence where an answer is due and the time
-//! without a working stream are bounded; what is said on the stream is the caller's.
-//! Not here: what is resumed and sent again (`attach`, `desk`).
+//! A bidirectional gRPC stream that reconnects, at another endpoint if necessary, whenever it
+//! breaks.
+//!
+//! Only one stream is active at a time. If an endpoint is unresponsive while the stream is opening,
+//! a second one is tried in parallel, but never a third. A leader change does not move the stream
+//! away from a healthy endpoint. Timeouts bound opening, the first response, silence while a
+//! response is pending, and total downtime.
+//!
+//! Message contents, resumption and resending are handled by `conversation_stream` and
+//! `agent_session`.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -22,34 +27,38 @@ use crate::line::Contact;
 use crate::pool::{Lease, Wish};
 use crate::sign::{Sign, Signs};
 
-/// An endpoint that has not taken the connection after this long has a second one tried beside it: the delay that RFC 8305
-/// recommends between attempts. One that has taken it is given the same time once more to say something.
+/// How long an endpoint has to accept the connection before a second one is tried in parallel. This
+/// is the delay between attempts that RFC 8305 recommends. An endpoint that accepts gets the same
+/// time again to send data.
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
-/// One that has spoken on the connection before may have died since: it is asked for a sign of life when it has said nothing for so
-/// long, and has a second one tried beside it if none comes.
+/// How long an endpoint may be silent on an established connection, while a stream is opening,
+/// before it is probed. If the probe gets no response, a second endpoint is tried in parallel.
 const OPENING_QUIET_AFTER: Duration = Duration::from_millis(500);
 
-/// The endpoint of a stream that works is asked for a sign of life when it has said nothing at all for so long while an answer is
-/// due, and is left if none comes: after 1.75 s. Most nodes have spoken before they are asked, to give the answer or to say why
-/// there is none: one finds out within 1.2 s that the leader's machine is gone. Keepalive takes up to 3.5 s.
+/// How long the endpoint of an open stream may be silent, while a response is pending, before it is
+/// probed. If the probe gets no response, the client fails over after 1.75 s in total.
+///
+/// Most nodes respond or report an interruption before the probe, because a node detects the loss
+/// of the leader's machine within 1.2 s. Keepalive takes up to 3.5 s.
 const QUIET_AFTER: Duration = Duration::from_millis(1_300);
 
-/// A stream that worked for less ended in haste: between the furthest sites a change of leader takes less.
+/// A stream that lasts less than this counts as short-lived. A leader change takes less time, even
+/// between the most distant sites.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
-/// So many streams in a row may end in haste, as when one leader follows another; more tell of a bad way from their endpoint to the
-/// leader.
+/// Number of consecutive short-lived streams to tolerate, as when two leader changes occur back to
+/// back. More suggests a bad link between the endpoint and the leader.
 const HASTY_MAX: u32 = 1;
 
-/// A stream that is being opened.
+/// A future that resolves when a stream has opened.
 pub(crate) type Opening<D> = BoxFuture<'static, Result<Response<Streaming<D>>, Status>>;
-/// Opens a stream on a connection; the receiver is what goes up.
+/// A function that opens a stream on a connection. The receiver supplies the outgoing messages.
 pub(crate) type Open<U, D> = fn(Channel, Request<ReceiverStream<U>>) -> Opening<D>;
 
-/// One stream, opened again and again.
+/// A logical stream that is reopened whenever the underlying gRPC stream breaks.
 pub(crate) struct Link<U, D> {
     core: Arc<Core>,
     open: Open<U, D>,
-    /// Messages that may wait for the connection.
+    /// Capacity of the buffer for outgoing messages.
     queue: usize,
     phase: Phase<U, D>,
     backoff: Backoff,
@@ -58,25 +67,26 @@ pub(crate) struct Link<U, D> {
     ends: Ends,
 }
 
-/// Whether a stream works.
+/// Whether the stream is up, and since when.
 #[derive(Clone, Copy)]
 enum Health {
-    /// One does since then.
+    /// The stream has been up since this time.
     Works(Instant),
-    /// None does since then.
+    /// The stream has been down since this time.
     Down(Instant),
 }
 
-/// What the ends of working streams say of their endpoint.
+/// Detects an endpoint whose streams keep ending soon after they open.
 #[derive(Default)]
 struct Ends {
-    /// Streams in a row that ended in haste.
+    /// Number of consecutive short-lived streams.
     hasty: u32,
 }
 
 impl Ends {
-    /// Whether the end of a stream that worked for so long says nothing against its endpoint. Then the next one is opened where
-    /// the first one would be: there, or at a better endpoint that is back.
+    /// Records that a stream ended after `uptime`, and returns true if the endpoint is not to
+    /// blame. In that case the next stream uses normal endpoint selection: the same endpoint, or a
+    /// preferred one that has recovered.
     fn clear(&mut self, error: &CallError, worked_for: Duration) -> bool {
         self.hasty = match worked_for < SETTLED_AFTER {
             true => self.hasty + 1,
@@ -92,7 +102,7 @@ impl Ends {
 
 #[allow(
     clippy::large_enum_variant,
-    reason = "one a stream, and open most of its life"
+    reason = "there is one per stream, and it is usually in the largest variant"
 )]
 enum Phase<U, D> {
     Waiting {
@@ -100,9 +110,9 @@ enum Phase<U, D> {
     },
     Opening {
         first: Attempt<U, D>,
-        /// Tried because the first one says nothing.
+        /// The hedged attempt, started because the first endpoint is unresponsive.
         second: Option<Attempt<U, D>>,
-        /// When the first one is looked at; none once nothing more follows from it.
+        /// The next liveness check of the first endpoint, or `None` if no more checks are needed.
         look: Option<Look>,
         by: Instant,
     },
@@ -110,27 +120,27 @@ enum Phase<U, D> {
         lease: Lease,
         up: mpsc::Sender<U>,
         down: Streaming<D>,
-        /// The first answer is due by then; none once the caller is content.
+        /// The deadline for the server's welcome message, or `None` once it has arrived.
         welcome_by: Option<Instant>,
         signs: Signs,
     },
 }
 
-/// A look at an endpoint that is asked for a stream.
+/// A scheduled liveness check of an endpoint while a stream is opening.
 #[derive(Clone, Copy)]
 struct Look {
     at: Instant,
     is_last: bool,
 }
 
-/// What follows from it.
+/// The result of a liveness check while a stream is opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
-    /// The endpoint has spoken: its answer is waited for while it gives signs of life.
+    /// The endpoint has sent data. Keep waiting as long as it responds to probes.
     Speaks,
-    /// It has taken the connection, which says little: it is looked at once more.
+    /// The endpoint only accepted the connection. Check it once more.
     Taken,
-    /// It says nothing: another one is tried beside it.
+    /// The endpoint is unresponsive. Try another one in parallel.
     Silent,
 }
 
@@ -158,7 +168,7 @@ impl Look {
     }
 }
 
-/// One endpoint that is asked for a stream.
+/// An attempt to open a stream at one endpoint.
 struct Attempt<U, D> {
     lease: Lease,
     up: mpsc::Sender<U>,
@@ -167,15 +177,15 @@ struct Attempt<U, D> {
     signs: Signs,
 }
 
-/// What happens while a stream is being opened.
+/// An event that occurs while a stream is opening.
 enum Opened<D> {
-    /// The first endpoint has answered.
+    /// The first attempt completed.
     First(Result<Response<Streaming<D>>, Status>),
-    /// The second one has.
+    /// The hedged attempt completed.
     Second(Result<Response<Streaming<D>>, Status>),
-    /// It is time to look at the first one.
+    /// It is time to check the liveness of the first endpoint.
     Look(Look),
-    /// Neither has answered in time.
+    /// Neither attempt completed in time.
     Late,
 }
 
@@ -199,8 +209,11 @@ where
         }
     }
 
-    /// The next message, or why the stream broke; then the next call opens another one, whose first
-    /// message up is `begin`. An answer may be due since some moment. May be dropped at any await and called again.
+    /// Returns the next message, or the error that broke the stream. After an error, the next call
+    /// opens a new stream and sends `begin()` as its first message.
+    ///
+    /// `due_since` is when the client started waiting for a response, if one is pending. This
+    /// method is cancel safe.
     pub(crate) async fn next(
         &mut self,
         due_since: Option<Instant>,
@@ -237,7 +250,7 @@ where
                         Some(Sign::Given) => continue,
                         Some(Sign::Awaited(at)) => Some(at),
                         Some(Sign::Missing) => {
-                            let message = format!("{} has fallen silent", lease.address);
+                            let message = format!("{} stopped responding", lease.address);
                             let error = CallError::local(Kind::OutcomeUnknown, message);
                             return Err(self.broke(error));
                         }
@@ -253,7 +266,7 @@ where
                         }
                         Ok(Err(status)) => CallError::from_status(&status),
                         Err(_) if welcome_by.is_some() => self.silent(),
-                        // It is time to look at the endpoint.
+                        // It is time to check the endpoint's liveness.
                         Err(_) => continue,
                     };
                     return Err(self.broke(error));
@@ -287,7 +300,7 @@ where
         }
     }
 
-    /// Goes on after something has happened while a stream was being opened; the error when no endpoint is left.
+    /// Handles an event while the stream is opening. Returns an error if no attempt remains.
     fn on_opened(&mut self, opened: Opened<D>, begin: impl Fn() -> U) -> Option<CallError> {
         let Phase::Opening {
             first,
@@ -302,7 +315,8 @@ where
             Opened::First(Ok(answer)) => self.opened(answer.into_inner()),
             Opened::Second(Ok(answer)) => {
                 if let Some(faster) = second.take() {
-                    // Until now it has been asked for nothing: two endpoints never speak for one client at a time.
+                    // The hedged stream gets its opening message only now, so that two endpoints
+                    // never act for one client at the same time.
                     say_first(&faster.up, begin());
                     let slower = std::mem::replace(first, faster);
                     self.core.pool.failed(&slower.lease);
@@ -316,7 +330,7 @@ where
                 };
                 say_first(&left.up, begin());
                 let failed = std::mem::replace(first, left);
-                // That one may be silent too.
+                // The remaining endpoint may be unresponsive too.
                 *look = Some(Look::first(Instant::now()));
                 if error.blames_endpoint() {
                     self.core.pool.failed(&failed.lease);
@@ -352,12 +366,12 @@ where
         None
     }
 
-    /// Tries another endpoint beside the first one if there is another one.
+    /// Starts a parallel attempt at a second endpoint, if one is known.
     fn hedge(&mut self) {
         let Some(first) = self.lease() else {
             return;
         };
-        // Nor the one that the stream has just left.
+        // This also avoids the endpoint that the stream just left.
         let other = self.core.pool.pick(&self.wish.beside(&first.address));
         if other.address == first.address {
             return;
@@ -368,7 +382,7 @@ where
         }
     }
 
-    /// The first endpoint has answered.
+    /// Moves to the open phase after the first attempt succeeds.
     fn opened(&mut self, down: Streaming<D>) {
         let until = Instant::now();
         match std::mem::replace(&mut self.phase, Phase::Waiting { until }) {
@@ -388,11 +402,11 @@ where
     fn silent(&self) -> CallError {
         let address = self.address().unwrap_or("the endpoint");
         let patience = self.core.options.attempt_timeout;
-        let message = format!("{address} did not answer within {patience:?}");
+        let message = format!("{address} did not respond within {patience:?}");
         CallError::local(Kind::OutcomeUnknown, message)
     }
 
-    /// The server has accepted the stream: from now on it may be silent.
+    /// Records that the server accepted the stream. From now on, an idle stream does not time out.
     pub(crate) fn welcomed(&mut self) {
         if let Phase::Open {
             lease, welcome_by, ..
@@ -406,7 +420,8 @@ where
         }
     }
 
-    /// Gives the present stream up for `error` and opens another one after a pause.
+    /// Closes the current stream because of `error` and schedules a reconnect after a backoff
+    /// delay.
     pub(crate) fn broke(&mut self, error: CallError) -> CallError {
         let now = Instant::now();
         let is_clear = match self.health {
@@ -423,7 +438,8 @@ where
             if !is_clear {
                 let address = lease.address.clone();
                 self.wish.note(&error, address);
-                // A neighbour of the silent one is near, and has another site tried beside it if it is silent too.
+                // Allow another node at the same site, since it is closer. If it is unresponsive
+                // too, the hedge tries another site.
                 self.wish.apart_from = None;
             }
         }
@@ -432,7 +448,7 @@ where
         error
     }
 
-    /// Whether no stream has worked for so long that the caller should give up.
+    /// Returns true if the stream has been down for so long that the caller should stop retrying.
     pub(crate) fn is_hopeless(&self) -> bool {
         match self.health {
             Health::Works(_) => false,
@@ -440,7 +456,7 @@ where
         }
     }
 
-    /// Sends up; false when there is no stream or its queue is full.
+    /// Queues a message for the server. Returns false if no stream is open or its buffer is full.
     pub(crate) fn send(&self, message: U) -> bool {
         match &self.phase {
             Phase::Open { up, .. } => up.try_send(message).is_ok(),
@@ -448,7 +464,7 @@ where
         }
     }
 
-    /// The endpoint in use.
+    /// Returns the address of the endpoint in use, if any.
     pub(crate) fn address(&self) -> Option<&str> {
         self.lease().map(|lease| &*lease.address)
     }
@@ -462,14 +478,14 @@ where
     }
 }
 
-/// Puts the first message of a stream into its queue, which is empty.
+/// Puts the opening message into a new stream's empty buffer.
 fn say_first<U>(up: &mpsc::Sender<U>, message: U) {
     if up.try_send(message).is_err() {
-        tracing::error!("an empty queue took no message");
+        tracing::error!("failed to queue the opening message in an empty buffer");
     }
 }
 
-/// Waits for what happens next to a stream that is being opened.
+/// Waits for the next event while a stream is opening.
 async fn opened<U, D>(
     first: &mut Attempt<U, D>,
     second: &mut Option<Attempt<U, D>>,
@@ -507,7 +523,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_leader_says_nothing_against_an_endpoint_unless_one_follows_the_other() {
+    fn only_repeated_leader_changes_count_against_endpoint() {
         let told = |reason| CallError::from_reason(reason, 150, "the stream ended");
         let (moved, soon) = (told(ErrorReason::NotLeader), SETTLED_AFTER / 2);
         let mut ends = Ends::default();
@@ -515,7 +531,7 @@ mod tests {
         assert_eq!(
             clear,
             [true, true, false, true],
-            "the last one was another's"
+            "the count restarts at the next endpoint"
         );
         let silence = CallError::local(Kind::OutcomeUnknown, "silence");
         let against = [ErrorReason::NodeDraining, ErrorReason::QuorumLost].map(told);
@@ -525,7 +541,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_endpoint_that_only_took_the_connection_is_silent_at_the_second_look() {
+    async fn accepted_but_silent_endpoint_fails_second_check() {
         let first = Look::first(Instant::now());
         assert_eq!(first.sees(Contact::Nothing), Seen::Silent);
         assert_eq!(first.sees(Contact::Taken), Seen::Taken);

@@ -1,6 +1,7 @@
-//! Operators: the status of the cluster and its floor plan.
-//! Promise: applying a plan waits as long as the budget of a plan allows.
-//! Not here: what a plan says (`domain`).
+//! The operator API: cluster status, administration and the routing configuration.
+//!
+//! Slow operations, such as applying a routing configuration, use longer timeouts than ordinary
+//! calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,20 +14,24 @@ use crate::call::{Core, Effect, Pace, Shape};
 use crate::error::CallError;
 use crate::unary::{Identified as _, calls};
 
-/// Every reachable cell adopts a plan before the call returns; a server ends a call after 10 s.
+/// Attempt timeout for applying a routing configuration. Every reachable cell adopts it before the
+/// call returns, and the server ends the call after 10 s.
 const APPLY_ATTEMPT: Duration = Duration::from_secs(12);
-/// Three attempts.
+/// Total time budget for applying a routing configuration, enough for three attempts.
 const APPLY_BUDGET: Duration = Duration::from_secs(40);
-/// Whoever leads is found within some elections, and replicas make their state anew.
+/// Total time budget for skipping a log entry. Finding the leader may take several elections, and
+/// replicas must rebuild their state.
 const SKIP_BUDGET: Duration = Duration::from_secs(30);
-/// A plan is at most 1 MiB of text.
+/// Maximum size of the response to applying a routing configuration. The configuration itself is at
+/// most 1 MiB of text.
 const PLAN_ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A node is given 8 s by another one for its part of a support bundle.
+/// Timeout for fetching a support bundle. A node that forwards the request waits 8 s for the target
+/// node.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
-/// A node's part of a support bundle is at most 4 MiB, and a frame around it.
+/// Maximum size of a support bundle response: 4 MiB for one node's part, plus framing.
 const REPORT_BYTES_MAX: usize = 5 * 1024 * 1024;
 
-/// What operators do.
+/// Client for cluster administration.
 #[derive(Clone)]
 pub struct Operator {
     core: Arc<Core>,
@@ -38,49 +43,51 @@ impl Operator {
     }
 
     calls! { ClusterServiceClient<Channel>;
-        /// The whole cluster on one screen.
+        /// Returns a status summary of the whole cluster.
         get_status(api::GetStatusRequest) -> api::GetStatusResponse, Reads;
-        /// The floor plan in force, or an earlier one.
+        /// Returns the active routing configuration, or an earlier version.
         get_floor_plan(api::GetFloorPlanRequest) -> api::GetFloorPlanResponse, Reads;
-        /// Checks a floor plan without changing anything.
+        /// Validates a routing configuration without applying it.
         check_floor_plan(api::CheckFloorPlanRequest) -> api::CheckFloorPlanResponse, Reads;
-        /// The versions of the floor plan that are kept.
+        /// Lists the retained versions of the routing configuration.
         list_floor_plans(api::ListFloorPlansRequest) -> api::ListFloorPlansResponse, Reads;
-        /// What the log of a node lets through.
+        /// Returns a node's log level.
         get_log_level(api::GetLogLevelRequest) -> api::GetLogLevelResponse, Reads;
-        /// Changes what the log of a node lets through, for a while. Twice is as good as once.
+        /// Temporarily changes a node's log level. Idempotent.
         set_log_level(api::SetLogLevelRequest) -> api::SetLogLevelResponse, ChangesWithoutId;
-        /// Lets a node read its configuration again. Twice is as good as once.
+        /// Makes a node reload its configuration file. Idempotent.
         reload_config(api::ReloadConfigRequest) -> api::ReloadConfigResponse, ChangesWithoutId;
-        /// Customers' messages that a node stores because they have not got through yet.
+        /// Lists the undelivered customer messages in a node's spool.
         list_stored_messages(api::ListStoredMessagesRequest) -> api::ListStoredMessagesResponse, Reads;
-        /// Lets go of a stored message that can never get through. Twice is as good as once.
+        /// Drops a spooled message that can never be delivered. Idempotent.
         drop_stored_message(api::DropStoredMessageRequest) -> api::DropStoredMessageResponse, ChangesWithoutId;
-        /// Takes a node out for good; answers when that has begun.
+        /// Permanently removes a node. Returns once the removal has started.
         remove_node(api::RemoveNodeRequest) -> api::RemoveNodeResponse, Changes;
-        /// Has others take over for good what a site had; answers when that has begun.
+        /// Permanently moves a site's responsibilities to other sites. Returns once the replacement
+        /// has started.
         replace_site(api::ReplaceSiteRequest) -> api::ReplaceSiteResponse, Changes;
-        /// Gives a cell up whose majority is gone for good.
+        /// Abandons a cell that has permanently lost its quorum.
         give_up_cell(api::GiveUpCellRequest) -> api::GiveUpCellResponse, Changes;
-        /// Empties a node or a site; answers when that has begun.
+        /// Drains a node or a site. Returns once the drain has started.
         drain(api::DrainRequest) -> api::DrainResponse, Changes;
-        /// Lets a node or a site serve again.
+        /// Returns a drained node or site to service.
         resume(api::ResumeRequest) -> api::ResumeResponse, Changes;
-        /// Where cells vote, what is staged, and what was in force before.
+        /// Returns the current, staged and previous layouts, which define where each cell's voters
+        /// run.
         get_layout(api::GetLayoutRequest) -> api::GetLayoutResponse, Reads;
-        /// Prepares where cells are to vote.
+        /// Stages a new voter layout without applying it.
         stage_layout(api::StageLayoutRequest) -> api::StageLayoutResponse, Changes;
-        /// Brings a staged layout into force.
+        /// Applies the staged layout.
         apply_layout(api::ApplyLayoutRequest) -> api::ApplyLayoutResponse, Changes;
-        /// Withdraws a site for a while, as an outage would. Twice is as good as once.
+        /// Starts an outage drill that temporarily isolates a site. Idempotent.
         withdraw_site(api::WithdrawSiteRequest) -> api::WithdrawSiteResponse, ChangesWithoutId;
-        /// Lets a withdrawn site come back before its time. Twice is as good as once.
+        /// Ends an outage drill early and returns the site to service. Idempotent.
         end_drill(api::EndDrillRequest) -> api::EndDrillResponse, ChangesWithoutId;
-        /// Begins the proof of a cell's replicas, or says how far it is.
+        /// Starts verifying a cell's replicas, or reports the progress of a running verification.
         verify_cell(api::VerifyCellRequest) -> api::VerifyCellResponse, Reads;
     }
 
-    /// A node's part of a support bundle.
+    /// Returns one node's part of a support bundle.
     pub async fn get_node_report(
         &self,
         request: api::GetNodeReportRequest,
@@ -102,7 +109,7 @@ impl Operator {
             .await
     }
 
-    /// Brings the content of an earlier version of the floor plan into force again.
+    /// Reverts the routing configuration to the content of an earlier version.
     pub async fn revert_floor_plan(
         &self,
         mut request: api::RevertFloorPlanRequest,
@@ -128,7 +135,7 @@ impl Operator {
         }
     }
 
-    /// Passes over an entry that stops every replica of a cell. To ask again is harmless.
+    /// Skips a log entry that halts every replica of a cell. Safe to retry.
     pub async fn skip_entry(
         &self,
         request: api::SkipEntryRequest,
@@ -147,7 +154,7 @@ impl Operator {
             .await
     }
 
-    /// Brings a floor plan into force.
+    /// Applies a routing configuration.
     pub async fn apply_floor_plan(
         &self,
         mut request: api::ApplyFloorPlanRequest,

@@ -1,55 +1,68 @@
-//! Options: the bounds of calls, connections and retries.
-//! Promise: each has a unit, a default and an upper bound that holds whatever is asked for.
-//! Not here: what happens when a bound is reached (`call`, `link`).
+//! Timeouts and limits for calls, connections and retries.
+//!
+//! Every option has a default, and values above an option's upper bound are clamped. The limits are
+//! enforced in `call` and `reconnect`.
 
 use std::time::Duration;
 
-/// A call with all its retries ends within this time.
+/// Default time budget for a call, including all retries.
 pub const CALL_BUDGET_DEFAULT: Duration = Duration::from_secs(15);
-/// Between the furthest sites an answer comes up to 4 s after the leader was lost, and a node gives up half a second before its
-/// client: with less, answers on their way are thrown away for a new connection to another continent. A node that is dead is found
-/// out long before (`sign`).
+/// Default timeout for one attempt.
+///
+/// Between the most distant sites, a response can take 4 s after a leader failure, and a node times
+/// out half a second before its client. A shorter timeout would discard in-flight responses in
+/// favor of a new connection to another continent. Health probes detect dead nodes much sooner (see
+/// `health_probe`).
 const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-/// Retries end for good: servers forget request ids after 10 minutes, so a copy cannot come later.
+/// Maximum time spent retrying. Servers forget request IDs after 10 minutes, so a duplicate must
+/// never arrive later than that.
 pub const RETRY_FOR_MAX: Duration = Duration::from_secs(120);
-/// Pauses between attempts soon average a second, so that [`RETRY_FOR_MAX`] has room for some 130; this bounds a client whose pauses
-/// are set to nothing.
+/// Maximum number of attempts per call. Backoff delays soon average one second, so about 130
+/// attempts fit in [`RETRY_FOR_MAX`]. This limit matters only if backoff is set to zero.
 pub const ATTEMPTS_MAX: u32 = 1_000;
-/// A node on another continent answers a SYN within 0.4 s, with one loss within 1.4 s.
+/// Default connection timeout. A node on another continent answers a SYN within 0.4 s, or within
+/// 1.4 s if one packet is lost.
 pub const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_millis(1_500);
-/// HTTP/2 ping while a stream or call is open.
+/// Interval between HTTP/2 keepalive pings while a stream or call is open.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// A ping without answer for this long ends the connection.
+/// How long a keepalive ping may go unanswered before the connection is closed.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Servers allow 256 streams on a connection; one connection is one flow-control window.
+/// Default number of streams per connection. Servers allow 256, but all streams on a connection
+/// share one flow-control window.
 const STREAMS_PER_CONNECTION: usize = 100;
-/// 25,600 streams to one endpoint: ten thousand customers of a load generator, twice over.
+/// Default and maximum number of connections per endpoint. This allows 25,600 streams, more than
+/// twice what a load generator with 10,000 customers needs.
 const CONNECTIONS_PER_ENDPOINT: usize = 256;
 
-/// How a client calls and retries.
+/// Timeout, retry and connection settings for a client.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Time for one call with its retries; at most [`RETRY_FOR_MAX`].
+    /// Total time for one call, including retries. Capped at [`RETRY_FOR_MAX`].
     pub call_budget: Duration,
-    /// Time for one attempt; then another endpoint is asked with the same request id.
+    /// Timeout for one attempt. After it, the call is retried at another endpoint with the same
+    /// request ID.
     pub attempt_timeout: Duration,
-    /// How often one call is asked, a second endpoint beside a silent one included; at least 1, at most [`ATTEMPTS_MAX`]. With 1 a
-    /// call ends as the cluster has answered it: [`Kind::Later`](crate::Kind::Later) then means that this request was certainly not
-    /// done, and never will be unless it is asked again. Streams are opened again all the same.
+    /// Maximum number of attempts per call, including hedged ones, from 1 to [`ATTEMPTS_MAX`].
+    ///
+    /// With 1, the caller gets the cluster's response directly.
+    /// [`CallErrorKind::RetryLater`](crate::CallErrorKind::RetryLater) then guarantees that the
+    /// request did not take effect and never will unless it is retried. Streams reconnect
+    /// regardless of this setting.
     pub attempts: u32,
-    /// Time for a connection to come up.
+    /// Timeout for establishing a connection.
     pub connect_timeout: Duration,
-    /// The first pause between attempts is drawn from zero to this.
+    /// Upper bound of the first randomized retry delay.
     pub backoff_base: Duration,
-    /// No pause is drawn from a wider range than zero to this.
+    /// Upper bound of any randomized retry delay.
     pub backoff_cap: Duration,
-    /// Time without a working stream after which a stream gives up; at most [`RETRY_FOR_MAX`].
+    /// How long a stream keeps trying to reconnect before it fails. Capped at [`RETRY_FOR_MAX`].
     pub retry_for: Duration,
-    /// Streams and calls on one connection; more open another connection.
+    /// Number of concurrent streams and calls on a connection before another connection is opened.
     pub streams_per_connection: usize,
-    /// Connections to one endpoint; beyond them streams share.
+    /// Maximum number of connections to one endpoint. Beyond that, streams share the existing
+    /// connections.
     pub connections_per_endpoint: usize,
-    /// Also use the endpoints that the cluster names.
+    /// Whether to also use endpoints that the cluster advertises.
     pub learn_endpoints: bool,
 }
 
@@ -71,7 +84,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The same within the upper bounds.
+    /// Clamps the options to their allowed ranges.
     pub(crate) fn bounded(mut self) -> Self {
         self.call_budget = self.call_budget.min(RETRY_FOR_MAX);
         self.retry_for = self.retry_for.min(RETRY_FOR_MAX);

@@ -1,7 +1,9 @@
-//! Pool: the endpoints of a cluster and the connections to them.
-//! Promise: the first healthy endpoint in order is used; one that failed is left alone for a while
-//! that doubles, until the others have had their turn; a connection carries a bounded number of streams; endpoints are bounded.
-//! Not here: deciding that an endpoint failed (`call`, `link`).
+//! The pool of cluster endpoints and their connections.
+//!
+//! The first healthy endpoint in order of preference is used. A failed endpoint is ejected for a
+//! period that doubles with each failure and is long enough for the others to be tried. The number
+//! of endpoints and of streams per connection is bounded. `call` and `reconnect` decide when an
+//! endpoint has failed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,20 +23,21 @@ use crate::options::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Options};
 use crate::seams::Seams;
 use crate::sign;
 
-/// Three sites of eight nodes, and room for their successors.
+/// Maximum number of endpoints: three sites of eight nodes, plus room for replacements.
 const ENDPOINTS_MAX: usize = 32;
-/// An endpoint that failed once is left alone for about this long after the time that a connection may take. By then the next one
-/// has proved dead too, if it is: the first of several nodes at a site that is gone does not look healthy again before the last.
+/// Approximate ejection time after an endpoint's first failure, added to the connect timeout. By
+/// then the next endpoint has been tried too, so the first node of a dead site does not look
+/// healthy again before the last one has failed.
 const SHUN_BASE: Duration = Duration::from_millis(500);
-/// That time is never longer.
+/// Maximum ejection time, excluding the connect timeout.
 const SHUN_MAX: Duration = Duration::from_secs(10);
-/// 2^5 half seconds is above [`SHUN_MAX`].
+/// Maximum number of doublings. 2^5 half seconds exceeds [`EJECTION_MAX`].
 const SHUN_DOUBLINGS_MAX: u32 = 5;
 
-/// Endpoints in order of preference.
+/// The known endpoints, in order of preference.
 pub(crate) struct Pool {
     known: Mutex<Vec<Known>>,
-    /// How many calls may be asked twice.
+    /// Limits how many calls are hedged.
     pub(crate) hedges: Budget,
     options: Options,
     seams: Seams,
@@ -43,10 +46,11 @@ pub(crate) struct Pool {
 struct Known {
     address: String,
     node: String,
-    /// Empty while nobody has named it.
+    /// The endpoint's site, or empty if the cluster has not reported it.
     site: String,
     connections: Vec<Connection>,
-    /// Counts failures for ever, so that many streams that lose one connection count once.
+    /// Incremented on each failure and never reset, so that many streams that lose the same
+    /// connection count as one failure.
     generation: u64,
     failures: u32,
     shunned_until: Option<Instant>,
@@ -55,11 +59,11 @@ struct Known {
 struct Connection {
     channel: Channel,
     line: Line,
-    /// Held once here and once by each stream or call.
+    /// A reference count: one for the pool and one for each stream or call.
     users: Arc<()>,
 }
 
-/// The right to use one connection for one stream or call.
+/// A connection checked out for one stream or call.
 pub(crate) struct Lease {
     pub(crate) channel: Channel,
     line: Line,
@@ -69,38 +73,38 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// How far the connection to the endpoint has come.
+    /// Returns how far the connection to the endpoint has progressed.
     pub(crate) fn contact(&self) -> Contact {
         self.line.contact()
     }
 
-    /// When the endpoint has last said something on the connection.
+    /// Returns when the endpoint last sent data on the connection.
     pub(crate) fn heard(&self) -> Instant {
         self.line.heard()
     }
 
-    /// Asks the endpoint for a sign of life, unless somebody has since it last spoke.
+    /// Sends a health probe, unless one was already sent since the endpoint last sent data.
     pub(crate) fn ask_for_sign(&self, seams: &Seams) {
         if self.line.takes_question() {
             let asking = sign::ask(self.channel.clone());
-            seams.spawn.spawn("sign of life", Box::pin(asking));
+            seams.spawn.spawn("health probe", Box::pin(asking));
         }
     }
 }
 
-/// What the caller knows about where to go.
+/// A caller's hints for selecting an endpoint.
 #[derive(Clone, Default)]
 pub(crate) struct Wish {
-    /// The endpoints that have failed the caller since something worked, the last one at the end.
+    /// Endpoints that have failed for this caller since its last success, most recent last.
     pub(crate) avoid: Vec<String>,
-    /// The node or address that leads, or is better than others for another reason.
+    /// The node name or address to prefer, usually the leader.
     pub(crate) leader: Option<String>,
-    /// An endpoint whose whole site may be silent: one of another site is better.
+    /// An endpoint whose whole site may be down. Endpoints at other sites are preferred.
     pub(crate) apart_from: Option<String>,
 }
 
 impl Wish {
-    /// Takes in how an attempt at `address` failed.
+    /// Updates the hints after an attempt at `address` failed with `error`.
     pub(crate) fn note(&mut self, error: &CallError, address: String) {
         self.leader = error.leader_hint().map(str::to_owned);
         self.apart_from = error.is_silence().then(|| address.clone());
@@ -110,8 +114,8 @@ impl Wish {
         }
     }
 
-    /// The same for asking another endpoint beside one that is silent: of another site where one is known, since the whole
-    /// site of the silent one may be gone.
+    /// Returns the hints for hedging a request to the unresponsive endpoint `silent`. They prefer
+    /// another site, because its whole site may be down.
     pub(crate) fn beside(&self, silent: &str) -> Self {
         let mut avoid = self.avoid.clone();
         avoid.retain(|failed| failed != silent);
@@ -138,7 +142,7 @@ impl Pool {
         };
         for address in addresses {
             if uri_of(&address).is_none() {
-                let message = format!("`{address}` is not an address of the form host:port");
+                let message = format!("invalid endpoint address `{address}`: expected host:port");
                 return Err(CallError::local(Kind::Defect, message));
             }
             pool.add(Endpoint {
@@ -147,18 +151,18 @@ impl Pool {
             });
         }
         if pool.known.lock().is_empty() {
-            return Err(CallError::local(Kind::Defect, "no endpoint was given"));
+            return Err(CallError::local(Kind::Defect, "at least one endpoint is required"));
         }
         Ok(pool)
     }
 
-    /// Known addresses, best first.
+    /// Returns the known addresses in order of preference.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let known = self.known.lock();
         known.iter().map(|known| known.address.clone()).collect()
     }
 
-    /// Takes over endpoints that the cluster named, after those that were given.
+    /// Adds endpoints that the cluster advertised, after the configured ones.
     pub(crate) fn learn(&self, endpoints: &[Endpoint]) {
         if !self.options.learn_endpoints {
             return;
@@ -194,7 +198,7 @@ impl Pool {
         }
     }
 
-    /// A connection for one stream or call.
+    /// Selects an endpoint and checks out a connection for one stream or call.
     pub(crate) fn pick(&self, wish: &Wish) -> Lease {
         let mut known = self.known.lock();
         let at = choose(&known, wish, Instant::now());
@@ -209,9 +213,11 @@ impl Pool {
         }
     }
 
-    /// A connection for asking the same beside an endpoint that is silent; none where no other endpoint is known, or too many
-    /// calls were asked twice of late. An endpoint that counts as failed since is no matter of that: another one works, and
-    /// whoever still waits for the silent one may go there.
+    /// Checks out a connection for hedging a request to the unresponsive endpoint `silent`. Returns
+    /// `None` if no other endpoint is known or the hedge budget is exhausted.
+    ///
+    /// The budget does not apply if `silent` has been marked as failed in the meantime. Another
+    /// endpoint is then known to work, and all waiting calls may move to it.
     pub(crate) fn beside(&self, silent: &Lease, wish: &Wish) -> Option<Lease> {
         let other = self.pick(&wish.beside(&silent.address));
         let is_another = other.address != silent.address;
@@ -284,7 +290,7 @@ impl Pool {
         }
     }
 
-    /// The endpoint answered.
+    /// Marks the endpoint as healthy.
     pub(crate) fn worked(&self, lease: &Lease) {
         let mut known = self.known.lock();
         if let Some(known) = known
@@ -296,7 +302,7 @@ impl Pool {
         }
     }
 
-    /// The endpoint failed: it is left alone for a while, and its connections are given up.
+    /// Marks the endpoint as failed, ejects it temporarily and drops its connections.
     pub(crate) fn failed(&self, lease: &Lease) {
         let mut known = self.known.lock();
         let failed = known
@@ -317,8 +323,13 @@ impl Pool {
     }
 }
 
-/// The leader if it is known and healthy; else the first healthy one, of another site where that is wished; then those that have
-/// failed the caller, in turn; then the one that is healthy soonest. The one that failed last comes last.
+/// Returns the index of the best endpoint. The order of preference is:
+///
+/// 1. The leader, if it is known and healthy.
+/// 2. The first healthy endpoint, at another site if the caller prefers that.
+/// 3. Endpoints that have failed for this caller, in rotation.
+/// 4. The endpoint whose ejection ends soonest.
+/// 5. The endpoint that failed most recently.
 fn choose(known: &[Known], wish: &Wish, now: Instant) -> usize {
     let site_of = |address: &String| {
         let known = known.iter().find(|known| known.address == *address)?;
@@ -333,7 +344,7 @@ fn choose(known: &[Known], wish: &Wish, now: Instant) -> usize {
             .is_some_and(|leader| *leader == known.node || *leader == known.address);
         let failed = wish.avoid.iter().position(|it| *it == known.address);
         let is_last = failed.is_some_and(|turn| turn + 1 == wish.avoid.len());
-        // Who leads was named after it had failed.
+        // The leader hint is newer than this endpoint's failure, so it takes precedence.
         let turn = failed.filter(|_| !leads);
         let shunned_until = known.shunned_until.filter(|until| *until > now);
         let is_near = left.is_some_and(|left| known.site.is_empty() || known.site == left);
@@ -350,7 +361,7 @@ fn uri_of(address: &str) -> Option<Uri> {
         .then_some(uri)
 }
 
-/// Hands the tasks of tonic and hyper to the spawner.
+/// Runs the background tasks of tonic and hyper on the injected spawner.
 #[derive(Clone)]
 struct Executor(Seams);
 
@@ -369,11 +380,11 @@ mod tests {
 
     fn pool() -> Pool {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned).to_vec();
-        Pool::new(addresses, Options::default(), Seams::default()).expect("addresses are good")
+        Pool::new(addresses, Options::default(), Seams::default()).expect("the addresses are valid")
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_endpoint_is_used_until_it_fails_and_again_after_a_while() {
+    async fn failed_endpoint_is_ejected_temporarily() {
         let pool = pool();
         let first = pool.pick(&Wish::default());
         assert_eq!(first.address, "a:1");
@@ -381,13 +392,13 @@ mod tests {
         assert_eq!(pool.pick(&Wish::default()).address, "b:1");
         tokio::time::advance(CONNECT_TIMEOUT_DEFAULT).await;
         let next = pool.pick(&Wish::default());
-        assert_eq!(next.address, "b:1", "that one may prove dead only now");
+        assert_eq!(next.address, "b:1", "the ejection must outlast the next endpoint's connect timeout");
         tokio::time::advance(SHUN_BASE).await;
         assert_eq!(pool.pick(&Wish::default()).address, "a:1");
     }
 
     #[tokio::test]
-    async fn beside_a_silent_node_one_of_another_site_is_tried() {
+    async fn hedge_prefers_another_site() {
         let pool = pool();
         let beside = Wish {
             avoid: vec!["a:1".to_owned()],
@@ -407,11 +418,11 @@ mod tests {
         ]);
         assert_eq!(pool.pick(&beside).address, "c:1");
         pool.failed(&pool.pick(&beside));
-        assert_eq!(pool.pick(&beside).address, "b:1", "rather than nobody");
+        assert_eq!(pool.pick(&beside).address, "b:1", "falls back to the same site");
     }
 
     #[tokio::test]
-    async fn whoever_is_refused_everywhere_asks_each_in_turn() {
+    async fn refused_caller_rotates_through_endpoints() {
         let pool = pool();
         let refused = CallError::from_reason(ErrorReason::NotLeader, 0, "refused");
         let mut wish = Wish::default();
@@ -425,7 +436,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn streams_that_lose_one_connection_together_count_as_one_failure() {
+    async fn streams_on_one_connection_count_as_one_failure() {
         let pool = pool();
         let leases: Vec<Lease> = (0..50).map(|_| pool.pick(&Wish::default())).collect();
         leases.iter().for_each(|lease| pool.failed(lease));
@@ -433,7 +444,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn when_all_have_failed_the_one_to_avoid_comes_last() {
+    async fn avoided_endpoint_is_last_when_all_have_failed() {
         let pool = pool();
         for _ in 0..3 {
             pool.failed(&pool.pick(&Wish::default()));
@@ -446,7 +457,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_that_is_known_by_its_node_is_asked_first() {
+    async fn leader_hint_by_node_name_is_preferred() {
         let pool = pool();
         pool.learn(&[Endpoint {
             site: "fra".to_owned(),
@@ -461,7 +472,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_carries_a_hundred_streams() {
+    async fn connection_carries_up_to_100_streams() {
         let pool = pool();
         let leases: Vec<Lease> = (0..250).map(|_| pool.pick(&Wish::default())).collect();
         assert_eq!(pool.known.lock()[0].connections.len(), 3);
@@ -475,7 +486,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn learned_endpoints_come_after_the_given_ones_and_are_bounded() {
+    async fn discovered_endpoints_follow_configured_ones_and_are_bounded() {
         let pool = pool();
         let many: Vec<Endpoint> = (0..100)
             .map(|at| Endpoint {
@@ -490,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_without_a_port_is_refused() {
+    fn rejects_malformed_addresses() {
         for bad in ["", "host", "http://a:1", "a b:1", ":1"] {
             let made = Pool::new(vec![bad.to_owned()], Options::default(), Seams::default());
             assert!(made.is_err(), "{bad}");

@@ -1,7 +1,7 @@
-//! Seams: the connector, the random source and the spawner that the SDK is given.
-//! Promise: the SDK touches the outside through these and `tokio::time` alone, so that it runs in a
-//! simulation as it runs in production.
-//! Not here: what is sent (`pool`, `link`).
+//! The SDK's injectable dependencies: a connector, a random source and a task spawner.
+//!
+//! The SDK reaches the outside world only through these and `tokio::time`, so it behaves the same
+//! in simulation as in production.
 
 use std::collections::hash_map::RandomState;
 use std::future::Future;
@@ -14,16 +14,16 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A connection: bytes in, bytes out.
+/// A bidirectional byte stream, such as a TCP connection.
 pub trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for T {}
 
 /// A boxed connection.
 pub type BoxIo = Box<dyn Io>;
 
-/// Dials.
+/// Opens connections to endpoints.
 pub trait Dial: Send + Sync + 'static {
-    /// Connects to `host:port`. The SDK bounds the time that it takes.
+    /// Connects to `host:port`. The SDK applies its own timeout.
     fn dial(&self, address: String) -> BoxFuture<'static, io::Result<BoxIo>>;
 }
 
@@ -37,9 +37,9 @@ where
     }
 }
 
-/// Draws numbers.
+/// A source of random numbers.
 pub trait Source: Send + Sync + 'static {
-    /// The next number, all 64 bits random.
+    /// Returns 64 random bits.
     fn next_u64(&self) -> u64;
 }
 
@@ -49,9 +49,9 @@ impl<F: Fn() -> u64 + Send + Sync + 'static> Source for F {
     }
 }
 
-/// Starts tasks.
+/// Spawns background tasks.
 pub trait Spawn: Send + Sync + 'static {
-    /// Runs `task` until it ends by itself.
+    /// Runs `task` to completion in the background.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>);
 }
 
@@ -61,19 +61,19 @@ impl<F: Fn(&'static str, BoxFuture<'static, ()>) + Send + Sync + 'static> Spawn 
     }
 }
 
-/// What the SDK is given of the outside.
+/// The external dependencies of the SDK. Replace them in tests or simulations.
 #[derive(Clone)]
 pub struct Seams {
-    /// The connector.
+    /// Opens connections to endpoints.
     pub dial: Arc<dyn Dial>,
-    /// The random source: jitter and request ids.
+    /// The random source for jitter and request IDs.
     pub source: Arc<dyn Source>,
-    /// The spawner.
+    /// Spawns the SDK's background tasks.
     pub spawn: Arc<dyn Spawn>,
 }
 
 impl Default for Seams {
-    /// TCP, a generator seeded by the operating system, the tokio runtime that the caller runs in.
+    /// Uses TCP, a generator seeded by the operating system, and the caller's Tokio runtime.
     fn default() -> Self {
         Self {
             dial: Arc::new(dial_tcp),
@@ -84,7 +84,7 @@ impl Default for Seams {
 }
 
 impl Seams {
-    /// A number in `0..=most`.
+    /// Returns a random number in `0..=max`.
     pub(crate) fn up_to(&self, most: u64) -> u64 {
         match most.checked_add(1) {
             Some(choices) => self.source.next_u64() % choices,
@@ -92,7 +92,7 @@ impl Seams {
         }
     }
 
-    /// A random UUID, version 4.
+    /// Returns a random (version 4) UUID.
     pub(crate) fn uuid(&self) -> String {
         let high = self.source.next_u64() & !0xf000 | 0x4000;
         let low = self.source.next_u64() & !(0b11 << 62) | (0b10 << 62);
@@ -109,7 +109,7 @@ impl Seams {
 
 #[allow(
     clippy::disallowed_types,
-    reason = "this is the connector that applications get by default"
+    reason = "this is the default connector for applications"
 )]
 async fn dial_tcp(address: String) -> io::Result<BoxIo> {
     let stream = tokio::net::TcpStream::connect(address).await?;
@@ -119,19 +119,20 @@ async fn dial_tcp(address: String) -> io::Result<BoxIo> {
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "this is the spawner that applications get by default"
+    reason = "this is the default spawner for applications"
 )]
 fn spawn_on_tokio(_name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
     tokio::spawn(task);
 }
 
-/// xoshiro256++ by Blackman and Vigna: for ids and jitter, not for secrets.
+/// The xoshiro256++ generator by Blackman and Vigna. Suitable for IDs and jitter, but not for
+/// secrets.
 struct Generator {
     state: Mutex<[u64; 4]>,
 }
 
 impl Generator {
-    /// The standard library draws the keys of its hash maps from the operating system.
+    /// Seeds the generator from `RandomState`, whose keys come from the operating system.
     fn from_os() -> Self {
         let word = |salt: u64| {
             let mut hasher = RandomState::new().build_hasher();
@@ -160,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn request_ids_are_uuids_of_version_four_and_differ() {
+    fn request_ids_are_unique_v4_uuids() {
         let seams = Seams::default();
         let ids: Vec<String> = (0..1_000).map(|_| seams.uuid()).collect();
         for id in &ids {
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn two_generators_of_one_process_differ() {
+    fn generators_are_seeded_independently() {
         assert_ne!(
             Generator::from_os().next_u64(),
             Generator::from_os().next_u64()

@@ -1,7 +1,9 @@
-//! Signs of life: an endpoint that owes an answer and says nothing is asked for a word that needs nobody but itself.
-//! Promise: a node that only waits for others, as while a leader is elected, is told from one that is gone; a connection is asked
-//! once for each silence, whoever waits on it.
-//! Not here: what follows from silence (`hedge`, `link`), hearing the word (`line`).
+//! Health probes. If an endpoint is silent while a response is pending, it gets a gRPC health check
+//! that it can answer without other nodes.
+//!
+//! This distinguishes a dead node from one that is only waiting, for example during a leader
+//! election. A connection is probed once per silent period, however many calls are waiting on it.
+//! `hedge` and `reconnect` act on the result, and `connection` detects the response.
 
 use std::time::Duration;
 
@@ -13,25 +15,26 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::pool::Lease;
 use crate::seams::Seams;
 
-/// A node that lives gives a sign within this: a round trip between the furthest sites is 220 ms, and as much again is for jitter.
+/// How long a live node may take to answer a probe: a 220 ms round trip between the most distant
+/// sites, plus as much again for jitter.
 const WITHIN: Duration = Duration::from_millis(450);
-/// Nobody waits for the sign itself any longer: by then keepalive looks at the connection.
+/// How long the probe request itself stays open. By then, keepalive is checking the connection.
 const ASKED_MAX: Duration = Duration::from_secs(2);
 
-/// What is seen of an endpoint that owes an answer.
+/// The liveness of an endpoint from which a response is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sign {
-    /// It has spoken since it was asked for a sign: it lives.
+    /// The endpoint has sent data since it was probed.
     Given,
-    /// It is to be looked at again then.
+    /// Not known yet. Check again at this time.
     Awaited(Instant),
-    /// It was asked for a sign, and has given none in time.
+    /// The endpoint did not respond to the probe in time.
     Missing,
 }
 
-/// The signs that one endpoint gives on one connection.
+/// The probe state for one connection to an endpoint.
 pub(crate) struct Signs {
-    /// It is asked for one when it has said nothing for so long.
+    /// How long the endpoint may be silent before it is probed.
     quiet: Duration,
     asked: Option<Asked>,
 }
@@ -39,17 +42,19 @@ pub(crate) struct Signs {
 #[derive(Clone, Copy)]
 struct Asked {
     at: Instant,
-    /// The last that it had said by then.
+    /// When the endpoint had last sent data at the time of the probe.
     last: Instant,
 }
 
 impl Signs {
-    /// Of an endpoint that may say nothing for so long while an answer is due.
+    /// Creates the state for an endpoint that is probed after `quiet` of silence while a response
+    /// is pending.
     pub(crate) fn after(quiet: Duration) -> Self {
         Self { quiet, asked: None }
     }
 
-    /// Looks at the endpoint, which owes an answer since then, and asks it for a sign where it is time for that.
+    /// Returns the liveness of an endpoint whose response has been pending since `since`, and sends
+    /// a probe if one is due.
     pub(crate) fn look(&mut self, lease: &Lease, since: Instant, seams: &Seams) -> Sign {
         let (now, last) = (Instant::now(), lease.heard());
         if let Some(asked) = self.asked {
@@ -72,14 +77,15 @@ impl Signs {
         Sign::Awaited(now + WITHIN)
     }
 
-    /// Whether the endpoint was asked for a sign, and has given none in time.
+    /// Returns true if the endpoint was probed and did not respond in time.
     pub(crate) fn is_missing(&self, lease: &Lease) -> bool {
         self.asked
             .is_some_and(|asked| asked.last == lease.heard() && asked.at + WITHIN <= Instant::now())
     }
 }
 
-/// Asks for a sign. Whatever the endpoint says of its health, it has spoken.
+/// Sends a gRPC health check. The reported status is ignored, because any response shows that the
+/// endpoint is alive.
 pub(crate) async fn ask(channel: Channel) {
     let mut health = HealthClient::new(channel);
     let asked = health.check(HealthCheckRequest::default());

@@ -1,7 +1,9 @@
-//! Messages that a site which is cut off has stored: first ones, and those of conversations.
-//! Promise: whatever their customers open with next waits for the first ones, so that a conversation begins as it was written;
-//! those of a conversation are known to whoever follows it next.
-//! Not here: asking for them again (`customer`, `attach`).
+//! The client's record of messages that an isolated site has spooled, used to preserve message
+//! order.
+//!
+//! A customer's next opening request waits for their spooled opening message, so the conversation
+//! starts with what they wrote first. Spooled messages in an existing conversation are handed to
+//! the next stream opened for it. Resending is done in `customer` and `conversation_stream`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,33 +12,39 @@ use pb::api::v1::{ErrorReason, OpenRequest, SendRequest};
 
 use crate::error::CallError;
 
-/// Customers of whom one is remembered: an hour of a program that serves a site's web page. Of more, the oldest gives way: that
-/// customer has left long ago, and the site that has stored the message keeps the order alone.
+/// Maximum number of customers whose spooled opening message is tracked: about an hour of traffic
+/// for a program that serves a site's web page.
+///
+/// Beyond that, the oldest entry is evicted. That customer has long since left, and the spooling
+/// site preserves the order by itself.
 const CUSTOMERS_MAX: usize = 1_024;
-/// Messages of conversations that are remembered: as many again. Of more, the oldest gives way likewise.
+/// Maximum number of spooled messages tracked in existing conversations. Beyond that, the oldest is
+/// evicted.
 const MESSAGES_MAX: usize = 1_024;
 
-/// First messages that customers may still go on with.
+/// Spooled opening messages of customers who may still send more.
 #[derive(Default)]
 pub(crate) struct StoredOpenings(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
-    /// The number of the last one.
+    /// The sequence number of the most recent entry.
     last: u64,
-    /// The first message of each customer with its number, by account and customer.
+    /// Each customer's opening message and its sequence number, keyed by channel account and
+    /// customer.
     first: BTreeMap<(String, String), (u64, OpenRequest)>,
 }
 
 impl StoredOpenings {
-    /// What comes before `next`.
+    /// Returns the same customer's spooled opening message that must be delivered before `next`, if
+    /// any.
     pub(crate) fn before(&self, next: &OpenRequest) -> Option<OpenRequest> {
         let stored = self.0.lock();
         let (_, first) = stored.first.get(&customer_of(next))?;
         (first.request_id != next.request_id).then(|| first.clone())
     }
 
-    /// Notes how an opening fared.
+    /// Records the outcome of an opening request.
     pub(crate) fn note(&self, opening: OpenRequest, failed: Option<&CallError>) {
         let customer = customer_of(&opening);
         let mut stored = self.0.lock();
@@ -44,7 +52,8 @@ impl StoredOpenings {
             Some(error) if error.reason == ErrorReason::StoredHere => {
                 stored.keep(customer, opening);
             }
-            // Nobody has said anything final: the site that has stored it asks again once the queue takes customers.
+            // The outcome is not final: the spooling site retries when the queue accepts customers
+            // again.
             Some(error) if error.is_retryable() || error.is_of_shut_queue() => {}
             _ => {
                 let known = stored.first.get(&customer);
@@ -57,7 +66,7 @@ impl StoredOpenings {
 }
 
 impl Known {
-    /// Remembers the first message of a customer.
+    /// Records a customer's opening message, unless one is already recorded.
     fn keep(&mut self, customer: (String, String), opening: OpenRequest) {
         if self.first.contains_key(&customer) {
             return;
@@ -73,26 +82,26 @@ impl Known {
     }
 }
 
-/// Messages of conversations, in the order of storing, each with the conversation in which it was said.
+/// Spooled messages in existing conversations, in spool order, each with its conversation ID.
 #[derive(Default)]
 pub(crate) struct StoredMessages(Mutex<VecDeque<(String, SendRequest)>>);
 
 impl StoredMessages {
-    /// Those of a conversation that have not been acknowledged.
+    /// Returns the unacknowledged spooled messages of a conversation.
     pub(crate) fn of(&self, conversation: &str) -> Vec<SendRequest> {
         let stored = self.0.lock();
         let stored = stored.iter().filter(|(id, _)| id == conversation);
         stored.map(|(_, message)| message.clone()).collect()
     }
 
-    /// Whether a site has a message.
+    /// Returns true if the message with this request ID is spooled.
     pub(crate) fn has(&self, request_id: &str) -> bool {
         let stored = self.0.lock();
         let mut stored = stored.iter();
         stored.any(|(_, message)| message.request_id == request_id)
     }
 
-    /// A site has stored a message.
+    /// Records that a site spooled a message.
     pub(crate) fn keep(&self, conversation: &str, message: &SendRequest) {
         if self.has(&message.request_id) {
             return;
@@ -104,7 +113,7 @@ impl StoredMessages {
         stored.push_back((conversation.to_owned(), message.clone()));
     }
 
-    /// A message has got through, or never will.
+    /// Removes a message that was delivered or has failed permanently.
     pub(crate) fn forget(&self, request_id: &str) {
         let mut stored = self.0.lock();
         stored.retain(|(_, message)| message.request_id != request_id);
@@ -128,20 +137,20 @@ mod tests {
     }
 
     #[test]
-    fn customers_of_an_earlier_outage_who_never_came_back_give_way_to_those_of_the_next_one() {
+    fn oldest_spooled_opening_is_evicted_at_capacity() {
         let stored = StoredOpenings::default();
-        let error = CallError::from_reason(ErrorReason::StoredHere, 0, "a site is cut off");
+        let error = CallError::from_reason(ErrorReason::StoredHere, 0, "the site is isolated");
         for customer in 0..=CUSTOMERS_MAX {
             stored.note(opening(customer, "first"), Some(&error));
         }
         let before = |customer| stored.before(&opening(customer, "next"));
         assert_eq!(before(CUSTOMERS_MAX), Some(opening(CUSTOMERS_MAX, "first")));
         assert_eq!(before(1), Some(opening(1, "first")));
-        assert_eq!(before(0), None, "the oldest one");
+        assert_eq!(before(0), None, "the oldest entry is evicted");
     }
 
     #[test]
-    fn a_message_of_a_conversation_is_known_once_until_it_has_got_through() {
+    fn spooled_message_is_tracked_once_until_delivered() {
         let stored = StoredMessages::default();
         let said = |id: usize| SendRequest {
             request_id: id.to_string(),

@@ -1,14 +1,15 @@
-//! Unary calls: one method each, generated from a list, and the request ids that they carry.
-//! Promise: a request without an id gets one before its first attempt.
-//! Not here: retrying (`call`).
+//! Macros that generate the unary RPC methods and assign their request IDs.
+//!
+//! A request whose ID is empty gets one before its first attempt. Retry logic is in `call`.
 
 use pb::api::v1 as api;
 
 use crate::call::Core;
 
-/// Gives a request its id before the first attempt.
+/// Assigns a request ID before the first attempt.
 pub(crate) trait Identified {
-    /// Fills in an id where there is none; the id, if the request carries one.
+    /// Generates a request ID if it is empty, and returns it. Returns `None` if this request type
+    /// has no ID.
     fn identify(&mut self, core: &Core) -> Option<String>;
 }
 
@@ -107,10 +108,10 @@ without_id!(
     api::DropStoredMessageRequest,
 );
 
-/// The longest answer that a node sends, bytes: a report of many names.
+/// Maximum size of a response in bytes. The largest is a report with many rows.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Writes one method for each call: `name(Request) -> Response, Effect;`.
+/// Generates one method for each `name(Request) -> Response, CallEffect;` entry.
 macro_rules! calls {
     ($stub:ty; $($(#[$doc:meta])* $name:ident($request:ty) -> $answer:ty, $effect:ident;)*) => {
         $(

@@ -1,6 +1,6 @@
-//! Claims about single calls: ids, retries, hints, endpoints, budgets.
-//! Promise: the clock is paused, so a claim about time is exact.
-//! Not here: streams (`streams.rs`, `desks.rs`).
+//! Tests for unary calls: request IDs, retries, hints, endpoint selection and time budgets.
+//!
+//! The clock is paused, so timing assertions are exact. Streams are tested in separate files.
 
 mod fake;
 
@@ -23,7 +23,7 @@ fn message(text: &str) -> api::SendRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_keeps_the_request_id_and_moves_to_another_endpoint() {
+async fn retry_keeps_request_id_and_changes_endpoint() {
     let fake = Fake::of(ALL);
     for _ in 0..3 {
         let status = status("NOT_LEADER", None, &[]);
@@ -40,7 +40,7 @@ async fn a_retry_keeps_the_request_id_and_moves_to_another_endpoint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_outcome_is_asked_again_with_the_same_id_and_told_only_after_the_budget() {
+async fn unknown_outcome_is_retried_with_same_id_until_budget_ends() {
     let fake = Fake::of(ALL);
     for _ in 0..100 {
         let status = status("OUTCOME_UNKNOWN", None, &[]);
@@ -67,7 +67,7 @@ async fn an_unknown_outcome_is_asked_again_with_the_same_id_and_told_only_after_
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_attempt_is_not_forgotten_behind_later_definite_answers() {
+async fn unknown_outcome_survives_later_definite_errors() {
     let fake = Fake::of(ALL);
     {
         let mut shared = fake.shared.lock().unwrap();
@@ -88,7 +88,7 @@ async fn an_unknown_attempt_is_not_forgotten_behind_later_definite_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_defect_after_an_unknown_attempt_leaves_the_outcome_unknown() {
+async fn internal_error_after_unknown_attempt_stays_unknown() {
     for before in [&["OUTCOME_UNKNOWN"][..], &[]] {
         let fake = Fake::of(ALL);
         let statuses = before.iter().chain(&["INTERNAL"]);
@@ -108,7 +108,7 @@ async fn a_defect_after_an_unknown_attempt_leaves_the_outcome_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_after_an_unknown_attempt_without_an_id_leaves_the_outcome_unknown() {
+async fn refusal_after_unknown_attempt_without_id_stays_unknown() {
     let skip = api::SkipEntryRequest {
         cell: "main".into(),
         index: 40,
@@ -149,7 +149,7 @@ async fn a_refusal_after_an_unknown_attempt_without_an_id_leaves_the_outcome_unk
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_definite_no_of_the_domain_is_not_asked_again() {
+async fn domain_refusal_is_not_retried() {
     let fake = Fake::of(ALL);
     let closed = status("CONVERSATION_CLOSED", None, &[]);
     fake.shared.lock().unwrap().statuses.push_back(closed);
@@ -165,7 +165,7 @@ async fn a_definite_no_of_the_domain_is_not_asked_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_hint_is_waited_for() {
+async fn retry_hint_is_honored() {
     let fake = Fake::of(ALL);
     let limited = status("RATE_LIMITED", Some(Duration::from_secs(3)), &[]);
     fake.shared.lock().unwrap().statuses.push_back(limited);
@@ -183,12 +183,12 @@ async fn a_retry_hint_is_waited_for() {
     assert_eq!(
         fake.asked_nodes(),
         ["a:1", "a:1"],
-        "a limit is the same at every edge"
+        "a rate limit applies at every edge"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_one_site_has_only_stored_is_taken_by_another_or_told_as_stored() {
+async fn spooled_message_is_delivered_elsewhere_or_reported_as_spooled() {
     let fake = Fake::of(ALL);
     let stored = status(
         "STORED_HERE",
@@ -210,7 +210,7 @@ async fn a_message_that_one_site_has_only_stored_is_taken_by_another_or_told_as_
     assert_eq!(
         error.reason,
         ErrorReason::StoredHere,
-        "the site begins another conversation with it"
+        "the spooling site opens a new conversation with the message"
     );
     fake.shared.lock().unwrap().cut_off = Some(stored);
     let begun = Instant::now();
@@ -220,12 +220,12 @@ async fn a_message_that_one_site_has_only_stored_is_taken_by_another_or_told_as_
     let waited = begun.elapsed();
     assert!(
         waited <= Duration::from_secs(5),
-        "an attempt more: {waited:?}"
+        "waits at most one more attempt timeout: {waited:?}"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_customer_opens_with_comes_after_a_first_message_that_a_site_has_stored() {
+async fn next_opening_waits_for_spooled_opening() {
     let fake = Fake::of(ALL);
     let stored = status(
         "STORED_HERE",
@@ -260,7 +260,7 @@ async fn what_a_customer_opens_with_comes_after_a_first_message_that_a_site_has_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_first_message_that_a_site_has_stored_stays_the_first_though_its_queue_is_paused_or_full()
+async fn spooled_opening_stays_first_when_queue_is_paused_or_full()
 {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
@@ -297,7 +297,7 @@ async fn a_first_message_that_a_site_has_stored_stays_the_first_though_its_queue
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_first_message_that_was_stored_gives_the_next_call_no_more_time() {
+async fn spooled_opening_does_not_extend_next_call_budget() {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().cut_off = Some(stored);
@@ -319,12 +319,12 @@ async fn a_first_message_that_was_stored_gives_the_next_call_no_more_time() {
     let error = customer.open(opening("m2")).await.unwrap_err();
     assert_eq!(error.reason, ErrorReason::QuorumLost);
     let took = begun.elapsed();
-    assert!(took > Duration::from_secs(6), "m1 got through: {took:?}");
+    assert!(took > Duration::from_secs(6), "m1 was delivered: {took:?}");
     assert!(took <= client::CALL_BUDGET_DEFAULT, "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_named_is_asked_next() {
+async fn leader_hint_selects_next_endpoint() {
     let fake = Fake::of(ALL);
     let hint = status("NOT_LEADER", None, &[("leader", "c:1")]);
     fake.shared.lock().unwrap().statuses.push_back(hint);
@@ -337,7 +337,7 @@ async fn a_leader_that_is_named_is_asked_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_endpoint_costs_a_fraction_of_a_second_and_is_then_left() {
+async fn refusing_endpoint_fails_over_quickly_and_is_ejected() {
     let fake = Fake::of(ALL);
     fake.set("a:1", Mode::Refusing);
     let client = fake.client(ALL);
@@ -351,7 +351,7 @@ async fn a_dead_endpoint_costs_a_fraction_of_a_second_and_is_then_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_black_hole_costs_one_connect_time_out() {
+async fn black_hole_costs_at_most_one_connect_timeout() {
     let fake = Fake::of(ALL);
     fake.set("a:1", Mode::BlackHole);
     let begun = Instant::now();
@@ -364,7 +364,7 @@ async fn a_black_hole_costs_one_connect_time_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_power_has_another_one_asked_beside_it_within_a_second_and_is_then_left() {
+async fn powered_off_node_is_hedged_within_one_second_and_ejected() {
     let fake = Fake::of(ALL);
     let client = fake.client(ALL);
     client.customer().send(message("1")).await.unwrap();
@@ -381,7 +381,7 @@ async fn a_node_without_power_has_another_one_asked_beside_it_within_a_second_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_who_wait_for_a_node_without_power_follow_the_first_who_got_an_answer_elsewhere() {
+async fn waiting_calls_fail_over_after_first_successful_hedge() {
     let fake = Fake::of(ALL);
     let client = fake.client(ALL);
     client.customer().send(message("first")).await.unwrap();
@@ -395,12 +395,13 @@ async fn all_who_wait_for_a_node_without_power_follow_the_first_who_got_an_answe
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_nobody_leads_no_call_is_asked_twice_and_nobody_leaves_a_node_that_lives() {
+async fn leader_election_causes_no_hedging_or_failover() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().is_leaderless = true;
     let customer = fake.client(ALL).customer();
     let election = async {
-        // As long as it takes between the furthest sites, and what a node leaves for its answer.
+        // The longest election between distant sites, plus the margin that a node reserves for its
+        // response.
         sleep(Duration::from_millis(4_500)).await;
         fake.lead();
     };
@@ -412,10 +413,10 @@ async fn while_nobody_leads_no_call_is_asked_twice_and_nobody_leaves_a_node_that
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_node_says_of_itself_does_not_hide_what_a_silent_one_may_have_done() {
+async fn attempt_specific_error_does_not_hide_unknown_outcome() {
     let told = [
         ("INTERNAL", Kind::OutcomeUnknown),
-        // The queue may be open again when the first copy arrives.
+        // The queue may have reopened by the time the first copy arrives.
         ("QUEUE_PAUSED", Kind::OutcomeUnknown),
         ("CONVERSATION_CLOSED", Kind::Refused),
     ];
@@ -433,7 +434,7 @@ async fn what_a_node_says_of_itself_does_not_hide_what_a_silent_one_may_have_don
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_only_slow_has_its_say_when_the_one_beside_it_is_broken_or_found_a_queue_shut()
+async fn slow_node_succeeds_after_hedge_gets_internal_error_or_paused_queue()
  {
     for reason in ["INTERNAL", "QUEUE_PAUSED"] {
         let fake = Fake::of(ALL);
@@ -453,7 +454,7 @@ async fn a_node_that_is_only_slow_has_its_say_when_the_one_beside_it_is_broken_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_no_request_id_is_never_asked_at_two_nodes_at_a_time() {
+async fn write_without_request_id_is_never_hedged() {
     let fake = Fake::of(ALL);
     let operator = fake.client(ALL).operator();
     operator.set_log_level(Default::default()).await.unwrap();
@@ -465,7 +466,7 @@ async fn what_has_no_request_id_is_never_asked_at_two_nodes_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_of_one_attempt_is_told_what_became_of_it() {
+async fn single_attempt_client_gets_error_unchanged() {
     let told = [
         ("NOT_LEADER", Kind::Later),
         ("OUTCOME_UNKNOWN", Kind::OutcomeUnknown),
@@ -484,7 +485,7 @@ async fn a_client_of_one_attempt_is_told_what_became_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_of_one_attempt_asks_nobody_beside_a_silent_node() {
+async fn single_attempt_client_does_not_hedge() {
     let fake = Fake::of(ALL);
     let customer = fake.client_with(ALL, one_attempt()).customer();
     customer.send(message("1")).await.unwrap();
@@ -502,7 +503,7 @@ fn one_attempt() -> Options {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_endpoint_that_the_cluster_named_is_used_when_the_given_one_dies() {
+async fn fails_over_to_discovered_endpoint() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().endpoints = vec![api::Endpoint {
         site: "fra".into(),
@@ -522,7 +523,7 @@ async fn an_endpoint_that_the_cluster_named_is_used_when_the_given_one_dies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_no_endpoint_answers_the_call_ends_unreachable_within_its_budget() {
+async fn call_fails_as_unreachable_within_budget() {
     let fake = Fake::of(ALL);
     ALL.iter()
         .for_each(|address| fake.set(address, Mode::Refusing));
@@ -543,7 +544,7 @@ async fn when_no_endpoint_answers_the_call_ends_unreachable_within_its_budget() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_budget_is_never_longer_than_two_minutes() {
+async fn call_budget_is_capped_at_two_minutes() {
     let fake = Fake::of(&["a:1"]);
     fake.set("a:1", Mode::Refusing);
     let options = Options {
@@ -557,7 +558,7 @@ async fn a_budget_is_never_longer_than_two_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transcript_is_read_page_by_page_to_its_end() {
+async fn transcript_reads_all_pages() {
     let fake = Fake::of(ALL);
     for at in 0..10 {
         fake.store(

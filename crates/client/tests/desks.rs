@@ -1,6 +1,7 @@
-//! Claims about desks: session, heartbeats, resume, drafts.
-//! Promise: the clock is paused; the nodes are in memory.
-//! Not here: conversations of customers (`streams.rs`).
+//! Tests for agent sessions: login, heartbeats, resumption and drafts.
+//!
+//! They run against in-memory nodes with a paused clock. Customer streams are tested in
+//! `streams.rs`.
 
 mod fake;
 
@@ -29,11 +30,11 @@ fn offer(id: &str) -> api::Offer {
     }
 }
 
-/// Events up to and including the next one that `is_last` names.
+/// Collects events up to and including the first one that matches `is_last`.
 async fn until(desk: &mut AgentDesk, is_last: impl Fn(&DeskEvent) -> bool) -> Vec<DeskEvent> {
     let mut events = Vec::new();
     loop {
-        let event = desk.next().await.expect("the desk goes on");
+        let event = desk.next().await.expect("the session is still open");
         let last = is_last(&event);
         events.push(event);
         if last {
@@ -43,7 +44,7 @@ async fn until(desk: &mut AgentDesk, is_last: impl Fn(&DeskEvent) -> bool) -> Ve
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_desk_that_moves_keeps_session_and_device_and_shows_only_what_changed() {
+async fn failover_keeps_session_and_device_and_emits_only_changes() {
     let fake = Fake::of(ALL);
     fake.store(CUSTOMER, "1", "hello");
     {
@@ -101,7 +102,7 @@ async fn a_desk_that_moves_keeps_session_and_device_and_shows_only_what_changed(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_that_the_snapshot_no_longer_names_is_gone() {
+async fn conversation_missing_from_snapshot_is_unassigned() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().holds = true;
     let mut desk = desk(&fake);
@@ -113,7 +114,7 @@ async fn a_conversation_that_the_snapshot_no_longer_names_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_of_a_cell_that_is_silent_goes_on() {
+async fn conversation_in_unreported_cell_stays_assigned() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().holds = true;
     let mut desk = desk(&fake);
@@ -130,7 +131,7 @@ async fn a_conversation_of_a_cell_that_is_silent_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeats_go_as_often_as_the_server_asks() {
+async fn heartbeats_use_server_interval() {
     let fake = Fake::of(ALL);
     let mut desk = desk(&fake);
     until(&mut desk, |event| *event == DeskEvent::Ready).await;
@@ -140,7 +141,7 @@ async fn heartbeats_go_as_often_as_the_server_asks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_reply_comes_back_as_a_draft() {
+async fn refused_reply_is_returned_as_draft() {
     let fake = Fake::of(ALL);
     let stale = refusal(ErrorReason::StaleOwnerEpoch, 0);
     fake.shared.lock().unwrap().refusals.push_back(stale);
@@ -151,7 +152,7 @@ async fn a_refused_reply_comes_back_as_a_draft() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_act_without_answer_is_asked_again_with_its_id_at_another_node() {
+async fn unanswered_action_is_retried_with_same_id_at_another_node() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
     let desk = desk(&fake);
@@ -159,12 +160,12 @@ async fn an_act_without_answer_is_asked_again_with_its_id_at_another_node() {
     assert_eq!((first.unwrap().sequence, second.unwrap().sequence), (1, 2));
     let ids = fake.ids();
     assert_eq!(ids.len(), 3);
-    assert_eq!(ids[0], ids[1], "r1 again, and r2 not before it");
+    assert_eq!(ids[0], ids[1], "r1 is retried before r2 is sent");
     assert_eq!(fake.asked_nodes(), ["a:1", "b:1", "b:1"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn acts_on_different_subjects_do_not_wait_for_each_other() {
+async fn actions_with_different_ordering_keys_run_concurrently() {
     let fake = Fake::of(ALL);
     let limited = refusal(ErrorReason::RateLimited, 5_000);
     fake.shared.lock().unwrap().refusals.push_back(limited);

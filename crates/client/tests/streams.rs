@@ -1,6 +1,7 @@
-//! Claims about followed conversations: order, resume, one message on the way, drafts.
-//! Promise: the clock is paused; the nodes are in memory.
-//! Not here: desks (`desks.rs`), single calls (`calls.rs`).
+//! Tests for conversation streams: ordering, resumption, the single in-flight message, and drafts.
+//!
+//! They run against in-memory nodes with a paused clock. Agent sessions and unary calls are tested
+//! in separate files.
 
 mod fake;
 
@@ -17,7 +18,7 @@ const AGENT: api::author::Kind = api::author::Kind::Agent;
 async fn items(conversation: &mut Conversation, count: usize) -> Vec<api::Item> {
     let mut items = Vec::new();
     while items.len() < count {
-        match conversation.next().await.expect("the stream goes on") {
+        match conversation.next().await.expect("the stream is still open") {
             Event::Item(item) => items.push(item),
             Event::Ended(error) => panic!("ended: {error}"),
             _ => {}
@@ -39,7 +40,7 @@ async fn resumed(conversation: &mut Conversation) -> (String, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_resumes_at_another_node_with_neither_gap_nor_repeat() {
+async fn stream_resumes_at_another_node_without_gaps_or_duplicates() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().repeat = 2;
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
@@ -60,7 +61,7 @@ async fn a_stream_resumes_at_another_node_with_neither_gap_nor_repeat() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_endpoint_has_another_one_tried_beside_it_after_a_quarter_of_a_second() {
+async fn dead_endpoint_is_hedged_after_250_ms() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     assert_eq!(resumed(&mut conversation).await.0, "a:1");
@@ -68,14 +69,15 @@ async fn a_dead_endpoint_has_another_one_tried_beside_it_after_a_quarter_of_a_se
     fake.set("a:1", Mode::Refusing);
     let lost = tokio::time::Instant::now();
     assert_eq!(resumed(&mut conversation).await.0, "c:1");
-    // The pause before the first attempt is 50 ms at most. To give b up takes 1.5 s.
+    // The backoff before the first attempt is at most 50 ms. Waiting for `b` to time out would take
+    // 1.5 s.
     assert!(lost.elapsed() < Duration::from_millis(400));
     let begun = fake.shared.lock().unwrap().begun.clone();
     assert_eq!(begun, [("a:1".to_owned(), 0), ("c:1".to_owned(), 0)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hung_node_that_takes_the_connection_has_another_one_tried_beside_it_after_half_a_second()
+async fn hung_node_is_hedged_after_500_ms()
 {
     let fake = Fake::of(ALL);
     fake.set("a:1", Mode::Hung);
@@ -86,7 +88,7 @@ async fn a_hung_node_that_takes_the_connection_has_another_one_tried_beside_it_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_died_after_it_spoke_has_another_one_tried_beside_it_within_a_second() {
+async fn node_that_dies_after_responding_is_hedged_within_one_second() {
     let fake = Fake::of(ALL);
     let customer = fake.client(ALL).customer();
     assert_eq!(resumed(&mut customer.attach("c1-1", 0)).await.0, "a:1");
@@ -98,7 +100,7 @@ async fn a_node_that_died_after_it_spoke_has_another_one_tried_beside_it_within_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_site_of_several_nodes_is_left_for_another_site_at_once() {
+async fn dead_site_fails_over_directly_to_another_site() {
     let all = ["fra-1:1", "fra-2:1", "fra-3:1", "sha-1:1"];
     let fake = Fake::of(&all);
     let named = all.map(|address| api::Endpoint {
@@ -118,7 +120,7 @@ async fn a_dead_site_of_several_nodes_is_left_for_another_site_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_leader_sends_no_stream_away_from_its_node() {
+async fn leader_change_keeps_stream_on_same_node() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     assert_eq!(resumed(&mut conversation).await.0, "a:1");
@@ -129,25 +131,25 @@ async fn a_change_of_leader_sends_no_stream_away_from_its_node() {
     fake.store(AGENT, "2", "x");
     assert_eq!(resumed(&mut conversation).await, ("a:1".to_owned(), 1));
     seen.extend(items(&mut conversation, 1).await);
-    assert_eq!(sequences(&seen), [1, 2], "with neither gap nor repeat");
+    assert_eq!(sequences(&seen), [1, 2], "no gaps or duplicates");
     fake.change_leader();
-    assert_eq!(resumed(&mut conversation).await.0, "a:1", "once more");
-    // Its way to the leader is bad.
+    assert_eq!(resumed(&mut conversation).await.0, "a:1", "a second leader change is tolerated");
+    // A third change suggests a bad link between this node and the leader.
     fake.change_leader();
     assert_eq!(resumed(&mut conversation).await, ("b:1".to_owned(), 2));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_leaves_nodes_that_are_full_for_one_that_has_room() {
+async fn stream_skips_nodes_at_capacity() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().full = vec!["a:1".to_owned(), "b:1".to_owned()];
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     let welcomed = timeout(Duration::from_secs(3), resumed(&mut conversation)).await;
-    assert_eq!(welcomed.expect("one has room").0, "c:1");
+    assert_eq!(welcomed.expect("one node has capacity").0, "c:1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_is_asked_for_again_from_the_cursor() {
+async fn gap_triggers_resume_from_cursor() {
     let fake = Fake::of(ALL);
     for at in 0..5 {
         fake.store(AGENT, &format!("{at}"), "x");
@@ -161,7 +163,7 @@ async fn a_gap_is_asked_for_again_from_the_cursor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unacknowledged_message_is_sent_again_with_its_id_before_the_next_one() {
+async fn unacknowledged_message_is_resent_with_same_id_before_next() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
     let conversation = fake.client(ALL).customer().attach("c1-1", 0);
@@ -172,12 +174,12 @@ async fn an_unacknowledged_message_is_sent_again_with_its_id_before_the_next_one
     assert_eq!(fake.texts(), ["m1", "m2"]);
     let ids = fake.ids();
     assert_eq!(ids.len(), 3);
-    assert_eq!(ids[0], ids[1], "m1 again, and m2 not before it");
+    assert_eq!(ids[0], ids[1], "m1 is resent before m2 is sent");
     assert_eq!(fake.asked_nodes(), ["a:1", "b:1", "b:1"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_whose_node_dies_is_acknowledged_by_another_one() {
+async fn message_is_acknowledged_by_another_node_after_failure() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     resumed(&mut conversation).await;
@@ -188,7 +190,7 @@ async fn a_message_whose_node_dies_is_acknowledged_by_another_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_to_a_node_that_has_lost_its_power_is_stored_by_another_one_within_two_seconds() {
+async fn message_to_powered_off_node_fails_over_within_two_seconds() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     resumed(&mut conversation).await;
@@ -202,7 +204,7 @@ async fn a_message_to_a_node_that_has_lost_its_power_is_stored_by_another_one_wi
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_lives_has_longer_to_acknowledge_a_message() {
+async fn live_node_gets_full_attempt_timeout_to_acknowledge() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
@@ -215,7 +217,7 @@ async fn a_node_that_lives_has_longer_to_acknowledge_a_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_text_comes_back_as_it_was() {
+async fn refused_message_is_returned_unchanged() {
     let fake = Fake::of(ALL);
     let refused = refusal(ErrorReason::ConversationClosed, 0);
     fake.shared.lock().unwrap().refusals.push_back(refused);
@@ -228,7 +230,7 @@ async fn a_refused_text_comes_back_as_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_with_a_hint_is_waited_out_on_the_same_stream() {
+async fn refusal_with_retry_hint_is_retried_on_same_stream() {
     let fake = Fake::of(ALL);
     let limited = refusal(ErrorReason::RateLimited, 2_000);
     fake.shared.lock().unwrap().refusals.push_back(limited);
@@ -243,7 +245,7 @@ async fn a_refusal_with_a_hint_is_waited_out_on_the_same_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_refused_with_a_hint_outlives_the_end_of_its_stream() {
+async fn retryable_message_survives_reconnect() {
     let fake = Fake::of(ALL);
     let limited = refusal(ErrorReason::RateLimited, 2_000);
     fake.shared.lock().unwrap().refusals.push_back(limited);
@@ -263,7 +265,7 @@ async fn a_message_refused_with_a_hint_outlives_the_end_of_its_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_without_acknowledgement_is_told_as_unknown_after_the_budget() {
+async fn unacknowledged_message_reports_unknown_outcome_after_budget() {
     let fake = Fake::of(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1_000;
     let conversation = fake.client(ALL).customer().attach("c1-1", 0);
@@ -277,7 +279,7 @@ async fn a_message_without_acknowledgement_is_told_as_unknown_after_the_budget()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_a_cut_off_site_has_stored_is_sent_again_when_a_stream_works() {
+async fn spooled_message_is_resent_after_reconnect() {
     let fake = Fake::of(ALL);
     let stored = status(
         "STORED_HERE",
@@ -301,7 +303,7 @@ async fn a_message_that_a_cut_off_site_has_stored_is_sent_again_when_a_stream_wo
             site
         })
     );
-    // Far longer than a message without that answer is waited for.
+    // Much longer than the deadline of a message that is not spooled.
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(fake.texts().is_empty());
     fake.shared.lock().unwrap().cut_off = None;
@@ -313,7 +315,7 @@ async fn a_message_that_a_cut_off_site_has_stored_is_sent_again_when_a_stream_wo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_off_site_stores_all_that_is_said_there_and_it_gets_through_in_its_order() {
+async fn isolated_site_spools_all_messages_and_delivers_them_in_order() {
     let fake = Fake::of(ALL);
     let stored = status(
         "STORED_HERE",
@@ -336,7 +338,7 @@ async fn a_cut_off_site_stores_all_that_is_said_there_and_it_gets_through_in_its
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_said_while_a_cut_off_site_comes_back_does_not_overtake_what_it_has_stored() {
+async fn message_sent_during_recovery_does_not_overtake_spooled_one() {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().cut_off = Some(stored);
@@ -347,7 +349,7 @@ async fn what_is_said_while_a_cut_off_site_comes_back_does_not_overtake_what_it_
         text: "m2".into(),
         ..Default::default()
     };
-    // The others are reached again as soon as the site has stored the second message too.
+    // End the isolation as soon as the site has spooled the second message too.
     let back = async {
         while !fake.ids().iter().any(|id| id == "m2") {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -362,7 +364,7 @@ async fn what_is_said_while_a_cut_off_site_comes_back_does_not_overtake_what_it_
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_follows_a_stored_message_is_asked_for_where_that_is() {
+async fn message_after_spooled_one_goes_to_same_endpoint() {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().cut_off = Some(stored);
@@ -373,18 +375,18 @@ async fn what_follows_a_stored_message_is_asked_for_where_that_is() {
     let client = fake.client_with(ALL, options);
     let conversation = client.customer().attach("c1-1", 0);
     for text in ["m1", "m2"] {
-        // The first node that is asked stores nothing.
+        // The first node that is called does not spool the message.
         let refused = status("NOT_LEADER", None, &[]);
         fake.shared.lock().unwrap().statuses.push_back(refused);
         let unsent = conversation.send(text).await.unwrap_err();
         assert_eq!(unsent.error.reason, ErrorReason::StoredHere, "{text}");
     }
     let asked = ["a:1", "b:1", "a:1", "b:1", "b:1"];
-    assert_eq!(fake.asked_nodes(), asked, "m1, m1 again, and m2 behind it");
+    assert_eq!(fake.asked_nodes(), asked, "m1, m1 resent, then m2 at the same node");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_follows_a_conversation_anew_does_not_overtake_what_a_site_has_stored_before() {
+async fn new_stream_resends_spooled_messages_first() {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().cut_off = Some(stored);
@@ -400,7 +402,7 @@ async fn who_follows_a_conversation_anew_does_not_overtake_what_a_site_has_store
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stored_message_that_was_asked_for_again_in_vain_still_comes_first() {
+async fn spooled_message_stays_first_after_failed_resend() {
     let fake = Fake::of(ALL);
     let stored = status("STORED_HERE", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().cut_off = Some(stored);
@@ -417,7 +419,7 @@ async fn a_stored_message_that_was_asked_for_again_in_vain_still_comes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_the_cluster_has_refused_each_time_is_not_told_as_perhaps_stored() {
+async fn always_refused_message_is_not_reported_as_unknown() {
     let fake = Fake::of(ALL);
     let full = refusal(ErrorReason::ResourceExhausted, 1_000);
     let refusals = std::iter::repeat_n(full, 100);
@@ -431,7 +433,7 @@ async fn a_message_that_the_cluster_has_refused_each_time_is_not_told_as_perhaps
 
 async fn acked(conversation: &mut Conversation) -> api::SendResponse {
     loop {
-        match conversation.next().await.expect("the stream goes on") {
+        match conversation.next().await.expect("the stream is still open") {
             Event::Acked(sent) => return sent,
             Event::Ended(error) => panic!("ended: {error}"),
             _ => {}
@@ -440,7 +442,7 @@ async fn acked(conversation: &mut Conversation) -> api::SendResponse {
 }
 
 #[tokio::test(start_paused = true)]
-async fn submitted_messages_are_answered_by_events_in_order() {
+async fn submit_results_arrive_as_events_in_order() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     let first = conversation.submit("m1").await.unwrap();
@@ -455,7 +457,7 @@ async fn submitted_messages_are_answered_by_events_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_pauses_gets_everything_later() {
+async fn slow_reader_receives_all_items() {
     let fake = Fake::of(ALL);
     let mut conversation = fake.client(ALL).customer().attach("c1-1", 0);
     for at in 0..5_000 {
@@ -467,17 +469,17 @@ async fn a_reader_that_pauses_gets_everything_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_floor_is_quiet_is_not_left() {
+async fn quiet_stats_watch_does_not_fail_over() {
     let fake = Fake::of(ALL);
     let mut floor = fake.client(ALL).supervisor().watch(0);
     for _ in 0..3 {
-        floor.next().await.expect("a view");
+        floor.next().await.expect("a statistics update");
     }
     assert_eq!(fake.asked_nodes(), ["a:1"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_gives_up_after_two_minutes_without_any_node() {
+async fn stream_ends_after_two_minutes_without_any_node() {
     let fake = Fake::of(ALL);
     ALL.iter()
         .for_each(|address| fake.set(address, Mode::Refusing));

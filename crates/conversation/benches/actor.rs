@@ -1,15 +1,18 @@
-//! What a conversation's actor takes in memory, counted by the allocator.
-//! Promise: counts what goes when actors without streams rest: task, mailbox, place in the table.
-//! Not here: the conversation's state (`domain`, benchmark `memory`), streams.
+//! Measures the memory used by one conversation actor, with a counting allocator.
 //!
-//! Goal: with its actor at most 6 KiB an open conversation, of which its state takes at most 4.
+//! The benchmark reports what is freed when actors without streams are passivated: the task, the
+//! mailbox and the entry in the actor table. It excludes streams and the conversation's state,
+//! which the `memory` benchmark of `acd` measures.
+//!
+//! The target is at most 6 KiB per open conversation including its actor, of which at most 4 KiB is
+//! state.
 
 #[path = "../../domain/benches/counting/mod.rs"]
 mod counting;
-#[allow(dead_code, reason = "this benchmark needs a part of it")]
+#[allow(dead_code, reason = "this benchmark uses only part of the module")]
 #[path = "../tests/floor/mod.rs"]
 mod floor;
-#[allow(dead_code, reason = "this benchmark needs a part of it")]
+#[allow(dead_code, reason = "this benchmark uses only part of the module")]
 #[path = "../tests/group/mod.rs"]
 mod group;
 
@@ -19,14 +22,15 @@ use counting::live;
 use domain::plan::FloorPlan;
 use floor::Floor;
 
-/// Actors that are measured together.
+/// Number of actors in the measurement.
 const CONVERSATIONS: u64 = 20_000;
-/// Time goes on in such steps, each of which lets some tens of tasks have their turn.
+/// Amount by which the paused clock advances per step. Each step lets a few dozen tasks run.
 const STEP: Duration = Duration::from_millis(50);
-/// Steps after which every actor has gone: a hundred seconds, three times what an actor without work stays.
+/// Number of steps after which every actor has been passivated: 100 seconds, about three times the
+/// idle timeout.
 const STEPS_MAX: usize = 2_000;
 
-/// Takes away what holds a load back.
+/// Disables the customer rate limit and the queue length limits.
 fn unlimited(plan: &mut FloorPlan) {
     plan.policy.customer_commands_max = 0;
     for queue in plan.queues.values_mut() {
@@ -46,13 +50,13 @@ async fn measure() {
         tokio::time::advance(STEP).await;
     }
     let view = floor.cell.view();
-    assert_eq!(view.actors(), 0, "all have gone");
+    assert_eq!(view.actors(), 0, "all actors are passivated");
     let rested = live();
     let open = view.with(|cell, _| cell.state().meta().open);
-    assert_eq!(open, CONVERSATIONS, "all are still open");
+    assert_eq!(open, CONVERSATIONS, "all conversations are still open");
     let each = |bytes: usize| bytes / CONVERSATIONS as usize;
     println!(
-        "an actor without streams: {} bytes, {} with the allocator's own",
+        "actor without streams: {} bytes, {} including allocator overhead",
         each(active.0 - rested.0),
         each(active.1 - rested.1)
     );
@@ -63,6 +67,6 @@ fn main() {
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("a runtime");
+        .expect("failed to build the runtime");
     runtime.block_on(measure());
 }

@@ -1,7 +1,10 @@
-//! What a cell's leader has to tell other cells.
-//! Promise: all of it follows from the state; whose fault a silence is follows from what this node can reach; who asks what
-//! is not known here is answered by a leader whom a quorum has confirmed since.
-//! Not here: telling them (`router`), what is due (`domain::cell::across`).
+//! Messages that a cell's leader must send to other cells.
+//!
+//! Pending messages are derived from the replicated state. The only local input is whether this
+//! node can reach a silent agent's edge, which determines whether the silence is attributed to an
+//! outage. Reconciliation requests are answered by a linearizable read.
+//!
+//! The `router` crate sends the messages, and `acd::cross_cell` determines which are due.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,8 @@ use crate::leader::Edge;
 use crate::replica::View;
 
 impl CellHandle {
-    /// What other cells are to be told, with whose fault an agent's silence is.
+    /// Returns the messages that are due to other cells. For each absent agent, records whether an
+    /// outage on our side caused the absence.
     pub fn due_across(&self) -> Vec<Due> {
         let view = &self.core.view;
         let mut due = view.with(|cell, _| cell.state().due_across(view.now_beside(cell)));
@@ -40,14 +44,15 @@ impl CellHandle {
         due
     }
 
-    /// What this cell does not know of what another one has in common with it; on the leader only.
+    /// Returns the shared work listed by another cell that this cell has no record of. Only the
+    /// leader can serve this request.
     ///
     /// # Errors
     /// See [`ActError`]; never `OutcomeUnknown`.
     pub async fn unknown_of(&self, asking: CellId, asked: &InCommon) -> Result<Unknown, ActError> {
         let seen = self.core.view.with(|_, applied| applied);
         let unknown = |cell: &Cell| {
-            // A replica whose state is being made anew knows nothing yet.
+            // A replica that is rebuilding its state would wrongly report the work as unknown.
             let is_whole = cell.applied() >= seen;
             is_whole.then(|| cell.state().unknown_of(asking, asked))
         };
@@ -55,20 +60,23 @@ impl CellHandle {
         unknown.ok_or(ActError::NotLeader { leader: None })
     }
 
-    /// Notes for how long other cells have not answered this one, in milliseconds, for operators to see.
+    /// Records how long each unresponsive cell has been unreachable, in milliseconds, for status
+    /// reports and metrics.
     pub fn note_silent(&self, silent: BTreeMap<CellId, u64>) {
         *self.core.view.shared.silent.lock() = silent;
     }
 }
 
 impl View {
-    /// Cells that share work with this one and do not answer its leader here, with for how long, in milliseconds.
+    /// Returns the cells that share work with this one and do not respond to the local leader, with
+    /// the duration in milliseconds.
     pub fn silent_cells(&self) -> BTreeMap<CellId, u64> {
         self.shared.silent.lock().clone()
     }
 }
 
-/// Whether a claim that is spoken of began under an earlier leader: what the planted bug forgets.
+/// Returns true if the message concerns a remote agent request created under an earlier leader. The
+/// `EffectLostOnLeaderChange` mutant drops such messages.
 fn began_before_leader(state: &State, told: &Due) -> bool {
     let offer = match told {
         Due::Reserve(asked) => asked.offer,

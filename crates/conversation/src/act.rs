@@ -1,6 +1,7 @@
-//! An act that was asked of the cell, until it is answered.
-//! Promise: it always ends with an answer that says whether the act was done.
-//! Not here: beginning it (`handle`).
+//! The future for an action that was submitted to a cell.
+//!
+//! The future always resolves, either with the result or with an error that states whether the
+//! action may have been applied. See `handle` for how actions are submitted.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,19 +13,20 @@ use tokio::sync::oneshot;
 
 use crate::error::ActError;
 
-/// Where an actor's answer arrives.
+/// The channel on which an actor sends the result of an action.
 pub(crate) type Answered = oneshot::Receiver<Result<Done, ActError>>;
 
-/// An act that has begun; its answer. Dropped, it may still be done.
+/// A submitted action that resolves to its result. Dropping it does not cancel the action, which
+/// may still be applied.
 pub struct Act(pub(crate) Acting);
 
-/// What is waited for.
+/// What a pending action is waiting for.
 pub(crate) enum Acting {
-    /// In an actor's mailbox.
+    /// The action is in an actor's mailbox.
     Handed(Answered),
-    /// On its way there, or without an actor.
+    /// The action needs an actor to be started first, or is proposed without one.
     Long(BoxFuture<'static, Result<Done, ActError>>),
-    /// Answered at once.
+    /// The result was available immediately.
     Over(Option<Result<Done, ActError>>),
 }
 

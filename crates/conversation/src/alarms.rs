@@ -1,7 +1,8 @@
-//! What a cell's machine finds that a person should see: a line in the log with what to do, and a count of each kind.
-//! Promise: said once, by the node that leads in the term in which the entry was proposed; a replica that follows, and a log
-//! that is read again, are silent.
-//! Not here: finding it (`domain`), what holds as long as it lasts (the floor's counters).
+//! Logs and counts the alarms that a cell's state machine raises for operators.
+//!
+//! Each alarm is reported once, with a suggested next step, by the node that led in the term in
+//! which the entry was proposed. Followers and log replay report nothing. The `acd` crate detects
+//! the conditions, and ongoing conditions appear in the real-time statistics instead.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,41 +11,44 @@ use domain::cell::receipts::Found;
 use domain::ids::CellId;
 use runtime::measure::Counter;
 
-/// The kinds, as the label of the count says them.
+/// The alarm kinds, as they appear in the metric's `kind` label.
 const KINDS: [&str; 6] = [
     "leader_unstable",
-    "offers_lapse",
-    "nobody_eligible",
+    "offers_expiring",
+    "no_eligible_agents",
     "defect",
-    "set_aside",
+    "quarantined",
     "attribute_unknown",
 ];
-/// The kind that every customer of a client may raise: the log says the first, the second, the fourth and so on.
+/// Index of the alarm kind that every customer of a misconfigured client can trigger. Only its 1st,
+/// 2nd, 4th, 8th and so on occurrences are logged.
 const BY_CUSTOMERS: usize = 5;
 
-/// The alarms of one cell on this node.
+/// Alarm counters for one cell on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    /// The term in which this node leads or led last; 0 before the first.
+    /// The most recent term in which this node was the leader, or 0 if it never was.
     term: AtomicU64,
     counts: [Counter; KINDS.len()],
 }
 
-/// An alarm in words.
+/// The log message for an alarm.
 struct Said {
-    /// Its place among the kinds.
+    /// The alarm's index in `KINDS`.
     kind: usize,
     what: String,
     next: String,
 }
 
 impl Alarms {
-    /// This node leads in a term: what is proposed in it is said here.
+    /// Records that this node leads in `term`, so that it reports the alarms from that term's
+    /// entries.
     pub(crate) fn lead(&self, term: u64) {
         self.term.store(term, Ordering::Relaxed);
     }
 
-    /// Says what an entry of a term has raised.
+    /// Logs and counts the alarms among the events of an entry, if this node led in the entry's
+    /// `term`.
     pub(crate) fn hear(&self, cell: CellId, term: u64, events: &[Event]) {
         if term != self.term.load(Ordering::Relaxed) {
             return;
@@ -60,7 +64,7 @@ impl Alarms {
         }
     }
 
-    /// How many were said of each kind since the start.
+    /// Returns the alarm counts by kind since startup.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         KINDS.into_iter().zip(self.counts.iter().map(Counter::get))
     }
@@ -71,9 +75,10 @@ fn said(event: &Event) -> Option<Said> {
         Event::Alarm(Alarm::LeaderUnstable { starts }) => (
             0,
             format!(
-                "the cell's leader has changed {starts} times within minutes: each time nobody is served for a moment"
+                "the cell's leader changed {starts} times within a few minutes; each change \
+                 briefly interrupts service"
             ),
-            "antiphon status: look for a node whose disk, processor or network stalls".to_owned(),
+            "run `antiphon status` and look for a node with a stalling disk, CPU or network".to_owned(),
         ),
         Event::Alarm(Alarm::OffersLapse {
             queue,
@@ -82,25 +87,26 @@ fn said(event: &Event) -> Option<Said> {
         }) => (
             1,
             format!(
-                "{lapsed} of the last {ended} offers of queue {queue} were not answered: missed offers change no agent's \
-                 state until that is over"
+                "{lapsed} of the last {ended} offers in queue {queue} were not answered; missed \
+                 offers do not change agent status until the rate recovers"
             ),
-            "ask agents whether their desks show offers; antiphon agent list".to_owned(),
+            "check that agent clients display offers, and run `antiphon agent list`".to_owned(),
         ),
         Event::Alarm(Alarm::NobodyEligible { queue }) => (
             2,
             format!(
-                "no agent of the floor plan may serve queue {queue}, however far it is widened"
+                "no agent in the routing configuration is eligible for queue {queue} at any overflow level"
             ),
-            "antiphon floor show: let the queue ask for less, or give agents what it asks for"
+            "run `antiphon routing show`, then relax the queue's requirements or give agents the \
+             required skills"
                 .to_owned(),
         ),
         Event::Alarm(Alarm::Defect { index }) => (
             3,
             format!(
-                "the command at log index {index} met a defect and was refused; nothing else is harmed"
+                "the command at log index {index} triggered a bug and was refused; nothing else is affected"
             ),
-            "antiphon report save, and send it to whoever maintains the program".to_owned(),
+            "run `antiphon support-bundle` and send the result to the maintainers".to_owned(),
         ),
         Event::Quarantined {
             conversation,
@@ -108,22 +114,26 @@ fn said(event: &Event) -> Option<Said> {
         } => (
             4,
             format!(
-                "conversation {conversation} met a defect at log index {index} and is set aside, with its transcript and place"
+                "conversation {conversation} triggered a bug at log index {index} and was \
+                 quarantined; its transcript and queue position are preserved"
             ),
-            format!("antiphon conversation release {conversation} --reason TEXT"),
+            format!("antiphon conversation unquarantine {conversation} --reason TEXT"),
         ),
-        // What was said is for those who may see the conversation.
+        // The attribute is not logged, because only users with access to the conversation may see
+        // it.
         Event::Decided {
             conversation,
             receipt,
         } if receipt.found == Found::WithoutUnknown => (
             BY_CUSTOMERS,
             format!(
-                "conversation {conversation} was taken without what its client said of the customer and the floor plan does not \
-                 know: no row of the intake table goes by it"
+                "conversation {conversation} was opened without a customer attribute that its \
+                 client sent but the routing configuration does not declare; no intake rule can \
+                 match the attribute"
             ),
             format!(
-                "antiphon conversation explain {conversation} names it: declare it in the floor plan, or change the client"
+                "run `antiphon conversation explain {conversation}` to see the attribute, then \
+                 declare it in the routing configuration or change the client"
             ),
         ),
         _ => return None,
@@ -141,7 +151,7 @@ mod tests {
     use super::*;
     use crate::{CellReplica, View, replica};
 
-    /// Three leaders within a minute, the last in term 3.
+    /// Applies three leader changes within a minute, the last in term 3.
     fn unstable(machine: &mut CellReplica) {
         for term in 1..=3 {
             let started = LeaderStarted {
@@ -160,7 +170,8 @@ mod tests {
         }
     }
 
-    /// A customer of whom a client says more than the floor plan knows.
+    /// Returns `count` routing decisions for customers with an attribute that the routing
+    /// configuration does not declare.
     fn unknown(count: u64) -> Vec<Event> {
         let receipt = Receipt {
             index: LogIndex(7),
@@ -192,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn every_customer_of_whom_more_is_said_than_the_plan_knows_is_counted() {
+    fn every_unknown_attribute_alarm_is_counted() {
         let alarms = Alarms::default();
         alarms.lead(2);
         alarms.hear(CellId(1), 2, &unknown(5));
@@ -208,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_said_by_the_node_that_leads_and_by_no_other() {
+    fn only_the_leader_reports_an_alarm() {
         let cell = CellId(1);
         let (mut leads, its_view) = replica(cell);
         its_view.shared.alarms.lead(3);

@@ -1,13 +1,16 @@
-//! Cell time as leader and followers keep it.
-//! Promise: time never runs back, goes on through an election, and no step of a wall clock moves it.
-//! Not here: reading a clock (`tokio::time`, at the callers), `max(now, at)` (the machine).
+//! Tracks cell time on leaders and followers.
+//!
+//! Cell time never goes backward, keeps advancing during an election, and is unaffected by wall
+//! clock adjustments. Callers pass in the monotonic time, and the state machine applies `max(now,
+//! at)` to each entry.
 
 use domain::ids::CellTime;
 
-/// The distance between cell time and this node's monotonic clock.
+/// The offset between cell time and this node's monotonic clock.
 ///
-/// A follower keeps the largest `at - own monotonic time on arrival` seen under the present leader;
-/// a leader fixes its anchor once, at its first entry, and stamps anchor + monotonic time.
+/// A follower keeps the largest value of `at - local monotonic arrival time` that it has seen under
+/// the current leader. A leader fixes its anchor at its first entry and stamps entries with the
+/// anchor plus its monotonic time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CellClock {
     term: u64,
@@ -16,7 +19,7 @@ pub struct CellClock {
 }
 
 impl CellClock {
-    /// Notes an entry of `term` that arrived at `mono_ms` of this node's monotonic clock.
+    /// Records that an entry of `term`, stamped `at`, arrived at local monotonic time `mono_ms`.
     pub fn heard(&mut self, term: u64, at: CellTime, mono_ms: u64) {
         let offset = distance_ms(at, mono_ms);
         if term != self.term {
@@ -27,13 +30,15 @@ impl CellClock {
         }
     }
 
-    /// Fixes the anchor for a leadership that begins at `mono_ms` on a state at `now`.
+    /// Fixes the anchor when this node becomes the leader at monotonic time `mono_ms`. `now` is the
+    /// cell time of the state.
     pub fn lead(&mut self, now: CellTime, mono_ms: u64) {
         let floor = distance_ms(now, mono_ms);
         self.anchor_ms = Some(self.offset_ms.map_or(floor, |known| known.max(floor)));
     }
 
-    /// The time to stamp at `mono_ms`; before [`Self::lead`] it is what a follower believes.
+    /// Returns the cell time at monotonic time `mono_ms`. Before [`Self::lead`] is called, this is
+    /// the follower's estimate.
     pub fn stamp(&self, mono_ms: u64) -> CellTime {
         let distance = self.anchor_ms.or(self.offset_ms).unwrap_or(0);
         let mono = i64::try_from(mono_ms).unwrap_or(i64::MAX);
@@ -52,17 +57,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_leader_goes_on_where_the_old_one_was_plus_the_time_between() {
+    fn new_leader_continues_from_old_time_plus_elapsed() {
         let mut clock = CellClock::default();
         clock.heard(1, CellTime(10_000), 500);
-        clock.heard(1, CellTime(10_100), 700); // arrived late: a smaller distance
+        clock.heard(1, CellTime(10_100), 700); // Arrived late, so its offset is smaller.
         clock.lead(CellTime(10_100), 2_000);
         assert_eq!(clock.stamp(2_000), CellTime(11_500));
         assert_eq!(clock.stamp(2_250), CellTime(11_750));
     }
 
     #[test]
-    fn a_first_leader_without_history_starts_at_the_state_s_time() {
+    fn first_leader_starts_at_state_time() {
         let mut clock = CellClock::default();
         clock.lead(CellTime(0), 9_000);
         assert_eq!(clock.stamp(9_000), CellTime(0));
@@ -70,16 +75,16 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_node_never_stamps_before_its_state() {
+    fn restarted_node_never_stamps_before_its_state() {
         let mut clock = CellClock::default();
-        clock.heard(3, CellTime(50_000), 40); // the log is read again at once after the start
+        clock.heard(3, CellTime(50_000), 40); // The log is replayed immediately after startup.
         clock.heard(3, CellTime(90_000), 41);
         clock.lead(CellTime(90_000), 1_041);
         assert_eq!(clock.stamp(1_041), CellTime(91_000));
     }
 
     #[test]
-    fn another_leader_s_distance_is_not_kept() {
+    fn offset_from_previous_leader_is_discarded() {
         let mut clock = CellClock::default();
         clock.heard(1, CellTime(99_000), 0);
         clock.heard(2, CellTime(99_010), 500);

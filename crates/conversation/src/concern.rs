@@ -1,6 +1,8 @@
-//! Whom an event concerns, and the few questions that streams and duties ask of the state.
-//! Promise: every event of the machine is looked at here and nowhere else in this crate.
-//! Not here: changing anything.
+//! Maps events to the conversations and agents that they affect, and provides the state queries
+//! used by streams and leader tasks.
+//!
+//! Keeping these in one module limits how much of this crate depends on the state machine's event
+//! types. Nothing here modifies the state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,10 +17,11 @@ use domain::ids::{AgentId, CellTime, ConversationId, Sequence, Session, SiteId};
 
 use crate::leases::{Known, Periods};
 
-/// A session without any word ends after this, in milliseconds: a shift.
+/// Time without a heartbeat after which an agent's session ends, in milliseconds. It is the length
+/// of a long shift.
 const GONE_MS: u64 = 12 * 3_600_000;
 
-/// The conversation that an event belongs to.
+/// Returns the conversation that an event belongs to, if any.
 pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
     match event {
         Event::Opened { conversation } => Some(conversation.id),
@@ -42,7 +45,8 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
     }
 }
 
-/// The agents whose streams want an event; `owner` owns its conversation after the batch.
+/// Returns the agents whose streams should receive an event. `owner` is the agent assigned to the
+/// event's conversation after the batch was applied.
 pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
     match event {
         Event::OfferMade(offer) => vec![offer.agent.clone()],
@@ -54,7 +58,8 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
             both
         }
         Event::SlotAnswered { slot, .. } => slot.iter().map(|slot| slot.agent.clone()).collect(),
-        // After the end nobody owns it: whoever has ended wrap-up is told all the same.
+        // A closed conversation has no owner, but the agent who finished wrap-up still needs the
+        // event.
         Event::PhaseChanged {
             phase: Phase::Closed(closed),
             ..
@@ -72,7 +77,7 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
     }
 }
 
-/// The item that an event adds to a transcript.
+/// Returns the transcript item that an event adds, if any.
 pub(crate) fn item(event: &Event) -> Option<&Arc<Item>> {
     match event {
         Event::ItemAdded { item, .. } => Some(item),
@@ -80,7 +85,7 @@ pub(crate) fn item(event: &Event) -> Option<&Arc<Item>> {
     }
 }
 
-/// Whether a customer's stream reads the conversation's summary again after an event.
+/// Returns true if a customer's stream must reload the conversation summary after this event.
 pub(crate) fn changes_summary(event: &Event) -> bool {
     matches!(
         event,
@@ -95,22 +100,22 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
     )
 }
 
-/// What a stream that is attached at a cursor needs.
+/// The transcript items that a stream attached at a cursor has not received yet.
 pub(crate) struct Unread {
     pub(crate) items: Vec<Arc<Item>>,
     pub(crate) last: Sequence,
 }
 
-/// The conversation in which this one goes on, or itself, and whether the machine believes that the customer is there;
-/// `None` once that is over.
+/// Returns the latest successor of a conversation (or the conversation itself) and whether the
+/// state records its customer as connected. Returns `None` if it is unknown or has ended.
 pub(crate) fn believed_here(cell: &Cell, id: ConversationId) -> Option<(ConversationId, bool)> {
     let state = cell.state();
     let found = state.last_of(state.conversation(id)?);
     (!found.phase.is_over()).then(|| (found.id, found.believed_here()))
 }
 
-/// The items after a cursor and where the conversation stands. Takes a record, not the cell: a long
-/// transcript is read while the cell goes on.
+/// Returns the items after `cursor` and the last sequence number. It takes the conversation rather
+/// than the cell so that reading a long transcript does not hold the cell's lock.
 pub(crate) fn items_after(found: &Conversation, cursor: Sequence) -> Unread {
     let items = found.items_after(cursor, usize::MAX);
     Unread {
@@ -119,28 +124,29 @@ pub(crate) fn items_after(found: &Conversation, cursor: Sequence) -> Unread {
     }
 }
 
-/// The agent who owns a conversation, on hold and wrap-up included.
+/// Returns the agent who owns a conversation, including during hold and wrap-up.
 pub(crate) fn owner(cell: &Cell, id: ConversationId) -> Option<AgentId> {
     cell.conversation(id)
         .and_then(|found| found.phase.owner().cloned())
 }
 
-/// The last item's place.
+/// Returns the sequence number of a conversation's last item.
 pub(crate) fn last_sequence(cell: &Cell, id: ConversationId) -> Option<Sequence> {
     cell.conversation(id).map(|found| found.last_sequence())
 }
 
-/// Whether the cell has this conversation.
+/// Returns true if the conversation is in the cell's state.
 pub(crate) fn exists(cell: &Cell, id: ConversationId) -> bool {
     cell.conversation(id).is_some()
 }
 
-/// The session in force of an agent.
+/// Returns an agent's current session.
 pub(crate) fn session(cell: &Cell, agent: &AgentId) -> Option<Session> {
     cell.state().agent(agent).and_then(|found| found.session)
 }
 
-/// The conversation whose actor takes a command; `None` for what belongs to no conversation.
+/// Returns the conversation whose actor handles a command, or `None` if the command belongs to no
+/// conversation.
 pub(crate) fn subject(cell: &Cell, command: &Command) -> Option<ConversationId> {
     let offer = match command {
         Command::Accept(accept) => &accept.offer,
@@ -151,7 +157,8 @@ pub(crate) fn subject(cell: &Cell, command: &Command) -> Option<ConversationId> 
     cell.state().conversation_of(offer.offer)
 }
 
-/// Commands of one customer and the window in milliseconds, by the plan in force.
+/// Returns the active customer rate limit as the maximum number of commands and the window in
+/// milliseconds.
 pub(crate) fn customer_limit(cell: &Cell) -> (u32, u64) {
     cell.state().plan().map_or((0, 1), |plan| {
         (
@@ -161,7 +168,8 @@ pub(crate) fn customer_limit(cell: &Cell) -> (u32, u64) {
     })
 }
 
-/// Every session with the lease periods that hold for it; `at_fault` says whose edge is lost.
+/// Returns every agent session with its lease timeouts. `at_fault` lists the agents whose edge is
+/// unreachable.
 pub(crate) fn sessions(cell: &Cell, at_fault: &BTreeSet<AgentId>, now: CellTime) -> Vec<Known> {
     let state = cell.state();
     if state.plan().is_none() {
@@ -185,8 +193,8 @@ pub(crate) fn sessions(cell: &Cell, at_fault: &BTreeSet<AgentId>, now: CellTime)
     state.agents().filter_map(|agent| known(agent)).collect()
 }
 
-/// Conversations of one part of the state that have not ended and whose customer the machine believes
-/// to be there.
+/// Returns the open conversations in one partition of the state whose customer is recorded as
+/// connected.
 pub(crate) fn believed_attached(cell: &Cell, part: usize) -> Vec<ConversationId> {
     let all = cell.state().conversations_of_part(part);
     all.filter(|found| !found.phase.is_over() && found.believed_here())
@@ -194,7 +202,7 @@ pub(crate) fn believed_attached(cell: &Cell, part: usize) -> Vec<ConversationId>
         .collect()
 }
 
-/// The sites of the last logins of agents who are logged in.
+/// Returns each signed-in agent with the site of their last sign-in.
 pub(crate) fn sites(cell: &Cell) -> Vec<(AgentId, SiteId)> {
     let logged_in = cell
         .state()
@@ -205,7 +213,8 @@ pub(crate) fn sites(cell: &Cell) -> Vec<(AgentId, SiteId)> {
         .collect()
 }
 
-/// Agents whose offers a tick lets lapse that is applied at `by`, with the sites of their logins.
+/// Returns the agents whose offers would expire in a tick applied at `by`, with their sign-in
+/// sites.
 pub(crate) fn lapsing(cell: &Cell, by: CellTime) -> Vec<(AgentId, SiteId)> {
     let state = cell.state();
     let due = state.lapsing(by).into_iter();

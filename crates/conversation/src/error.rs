@@ -1,47 +1,49 @@
-//! Why an act has no reply of the machine, or a refusal of it.
-//! Promise: everything but `OutcomeUnknown` says for certain whether the act was done.
-//! Not here: the words that a client reads (`api`).
+//! Errors for actions that were refused or got no reply from the state machine.
+//!
+//! Every variant except `OutcomeUnknown` tells the caller definitively whether the action was
+//! applied. The `api` crate converts these errors to client-facing messages.
 
 use domain::cell::refusal::Refusal;
 use domain::cell::version::TooNew;
 use domain::ids::ConversationId;
 use ports::{ProposeError, ReadError};
 
-/// Why an act failed or was refused.
+/// The reason that an action failed or was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ActError {
-    /// The machine, or the leader before it, said no.
+    /// The state machine refused the action, or the leader refused it before proposing it.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Certainly not done: this node does not lead the cell.
-    #[error("this node does not lead the cell")]
+    /// This node is not the cell's leader. The action was not applied.
+    #[error("this node is not the cell's leader")]
     NotLeader {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
-    /// Certainly not done: no quorum answers.
-    #[error("no quorum answers")]
+    /// The leader cannot reach a quorum. The action was not applied.
+    #[error("the leader cannot reach a quorum")]
     QuorumLost,
-    /// May have been done: ask again with the same request id.
+    /// The action may or may not have been applied. Retry it with the same request ID.
     #[error("the outcome is unknown")]
     OutcomeUnknown,
-    /// Certainly not done: a bound is reached.
-    #[error("too much is under way")]
+    /// A concurrency or queue limit was reached. The action was not applied.
+    #[error("too many requests are in flight")]
     Exhausted {
-        /// Try again after this many milliseconds.
+        /// Suggested delay before retrying, in milliseconds.
         retry_after_ms: u64,
     },
-    /// Certainly not done: the disks of the cell's nodes are full.
+    /// The disks of the cell's nodes are full. The action was not applied.
     #[error("the disks are full")]
     NoRoom,
-    /// Certainly not done: the command is newer than the machine version in force, which is raised as
-    /// soon as every voter's node runs a program that knows it.
+    /// The command requires a newer state machine version than the active one, and was not applied.
+    /// The version is raised once every voter runs a binary that supports it.
     #[error(transparent)]
     TooNew(#[from] TooNew),
-    /// Certainly not done: the conversation had left the state, and its record is damaged in every archive.
-    #[error("conversation {conversation} is lost: its record is damaged in every archive")]
+    /// The conversation was archived and its record is corrupt in every archive. The action was not
+    /// applied.
+    #[error("conversation {conversation} is lost: its record is corrupt in every archive")]
     Lost {
-        /// Which.
+        /// The ID of the lost conversation.
         conversation: ConversationId,
     },
     /// The replica has stopped.
@@ -49,7 +51,8 @@ pub enum ActError {
     Stopped,
 }
 
-/// The pause advised where a mailbox or the proposals are full, in milliseconds: a few commits.
+/// Retry delay suggested when a mailbox or the proposal queue is full, in milliseconds. It covers a
+/// few commits.
 pub(crate) const RETRY_FULL_MS: u64 = 100;
 
 impl From<ProposeError> for ActError {

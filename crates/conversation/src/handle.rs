@@ -1,7 +1,7 @@
-//! The cell as the API sees it: act, read, attach, sit at a desk.
-//! Promise: every call ends with an answer that says whether the act was done; nothing waits
-//! without a bound.
-//! Not here: the leader's own duties (`leader`).
+//! The interface that the API uses to execute commands, read state and open streams on a cell.
+//!
+//! Every call returns a result that states whether the action was applied, and every queue is
+//! bounded. The leader's background tasks are in `leader`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -32,39 +32,41 @@ use crate::limits::Openers;
 use crate::replica::View;
 use crate::stream::{Attachment, DESK_EVENTS_MAX, Desk, MarkFrom, Outlet};
 
-/// How often an act looks for another actor after it met one at its passivation.
+/// Maximum number of attempts to deliver a request when the actor is passivated concurrently.
 const ACTOR_TRIES: usize = 4;
-/// Somebody has to mend the program before a command that was passed over can be asked again, in
-/// milliseconds.
+/// Retry delay for a command that an operator skipped, in milliseconds. It is long because the
+/// command can only succeed after the bug is fixed.
 const PASSED_OVER_RETRY_MS: u64 = 30_000;
-/// Where the wall clock of the planted bug begins: 2026-01-01 in milliseconds since 1970.
+/// Epoch of the wall clock used by the `WallClockStamps` mutant: 2026-01-01 in Unix milliseconds.
 const WALL_CLOCK_FROM_MS: u64 = 1_767_225_600_000;
-/// Acts outside any conversation under way on one node: logins, opens, intents.
+/// Maximum number of in-flight actions per cell on this node that have no conversation actor, such
+/// as sign-ins, opens and status changes.
 const DIRECT_MAX: usize = 4_096;
 
-/// What a cell needs from its node.
+/// The dependencies that a node provides to a cell.
 pub struct CellParts {
-    /// The cell.
+    /// The ID of the cell.
     pub cell: CellId,
-    /// The node's outside.
+    /// The node's platform services, such as executors, the clock and tracing.
     pub env: Env,
-    /// The cell's group.
+    /// The cell's Raft group.
     pub group: Arc<dyn Group<Reply>>,
-    /// The reader of its replica.
+    /// Read access to the local replica.
     pub view: View,
-    /// The newest floor plan of the control group.
+    /// The latest routing configuration from the control group.
     pub plan: watch::Receiver<Option<VersionedPlan>>,
-    /// Whose fault a lost client is.
+    /// Determines whether an outage on our side caused a client to disconnect.
     pub faults: Arc<dyn leader::Faults>,
-    /// After how long without a quorum streams are told, in milliseconds: one election time-out.
+    /// Time without a quorum after which streams are ended, in milliseconds. It equals one election
+    /// timeout, and streams are marked as interrupted until then.
     pub interrupted_after_ms: u64,
-    /// Where conversations go that leave the state.
+    /// The archives that store conversations evicted from the state.
     pub archives: Archives,
-    /// Ends the cell's tasks.
+    /// Cancels the cell's tasks.
     pub stop: Stop,
 }
 
-/// What actors, the leader's duties and callers share.
+/// State shared by actors, leader tasks and callers.
 pub(crate) struct Core {
     pub(crate) env: Env,
     pub(crate) group: Arc<dyn Group<Reply>>,
@@ -74,27 +76,28 @@ pub(crate) struct Core {
     pub(crate) archive: Arc<dyn Archive>,
     openers: Mutex<Openers>,
     direct: tokio::sync::Semaphore,
-    /// What is asked of conversations that are not in the state, by conversation.
+    /// Rate limits, per conversation, for actions on conversations that are not in the state.
     pub(crate) left_windows: Mutex<Openers>,
-    /// Places for those who ask an archive.
+    /// Limits the number of concurrent archive reads.
     pub(crate) left: tokio::sync::Semaphore,
-    /// Places for opens that look for earlier conversations.
+    /// Limits the number of concurrent lookups of a customer's earlier conversations.
     pub(crate) looks: tokio::sync::Semaphore,
 }
 
 impl Core {
-    /// Stamps a command with cell time and encodes it as an entry. The caller has seen that the
-    /// command is not newer than the version in force, which only grows.
+    /// Stamps a command with the cell time and encodes it as a log entry. The caller must have
+    /// checked that the active state machine version supports the command. That check stays valid
+    /// because the version only increases.
     pub(crate) fn stamp(&self, command: Command) -> Bytes {
         self.stamp_traced(command, None)
     }
 
-    /// The same for a command of a request that is traced, if one is given.
+    /// Like `stamp`, but also records the request's trace context, if there is one.
     pub(crate) fn stamp_traced(&self, command: Command, trace: Option<&Trace>) -> Bytes {
         debug_assert!(
             self.view
                 .with(|cell, _| cell.check_version(&command).is_ok()),
-            "a command that is newer than the version in force is never proposed"
+            "a command newer than the active machine version must not be proposed"
         );
         let shared = &self.view.shared;
         let at = match planted(Mutant::WallClockStamps) {
@@ -114,12 +117,13 @@ impl Core {
         })
     }
 
-    /// What this replica has at an index.
+    /// Returns this replica's log hash and state machine hash at `index`.
     pub(crate) fn seen(&self, index: LogIndex) -> leader::Seen {
         self.view.seen(index, self.group.chain(index.0))
     }
 
-    /// Commands of one customer and the window in milliseconds, by the plan in force.
+    /// Returns the active customer rate limit as the maximum number of commands and the window in
+    /// milliseconds.
     pub(crate) fn customer_limit(&self) -> (u32, u64) {
         self.view.with(|cell, _| concern::customer_limit(cell))
     }
@@ -130,16 +134,16 @@ impl Core {
     }
 }
 
-/// A cell on this node. Cheap to clone.
+/// A handle to a cell on this node. It is cheap to clone.
 #[derive(Clone)]
 pub struct CellHandle {
     pub(crate) core: Arc<Core>,
-    /// Of what its acts are part, if anybody traces it.
+    /// The trace that actions submitted through this handle belong to, if any.
     trace: Option<Box<Trace>>,
 }
 
-/// Starts the duties of a cell that no control group knows: its machine version and buckets stay, and
-/// no other replica is asked for anything.
+/// Starts the leader tasks of a cell that has no control group. Its state machine version and
+/// buckets never change, and it never queries other replicas.
 pub fn start(parts: CellParts) -> (CellHandle, Task<()>) {
     start_known(
         parts,
@@ -148,7 +152,7 @@ pub fn start(parts: CellParts) -> (CellHandle, Task<()>) {
     )
 }
 
-/// Starts a cell's duties on this node; the task ends when `stop` says so.
+/// Starts a cell's leader tasks on this node. The returned task runs until `stop` is canceled.
 pub fn start_known(
     parts: CellParts,
     registry: Arc<dyn leader::Registry>,
@@ -183,7 +187,7 @@ pub fn start_known(
 }
 
 impl CellHandle {
-    /// The same, for acts that are part of a trace.
+    /// Returns a handle whose actions belong to `trace`.
     #[must_use]
     pub fn within(&self, trace: Trace) -> Self {
         Self {
@@ -192,27 +196,27 @@ impl CellHandle {
         }
     }
 
-    /// Makes the spans of this node.
+    /// Returns this node's tracer.
     pub fn tracer(&self) -> &Tracer {
         &self.core.env.tracer
     }
 
-    /// The local replica, possibly stale.
+    /// Returns a view of the local replica, which may be stale.
     pub fn view(&self) -> View {
         self.core.view.clone()
     }
 
-    /// The cell's group.
+    /// Returns the cell's Raft group.
     pub fn group(&self) -> Arc<dyn Group<Reply>> {
         self.core.group.clone()
     }
 
-    /// The node's outside.
+    /// Returns the node's platform services.
     pub fn env(&self) -> &Env {
         &self.core.env
     }
 
-    /// Whether this node serves the cell: it leads and its first entry is applied.
+    /// Returns true if this node is the cell's leader and has applied the first entry of its term.
     pub fn serves(&self) -> bool {
         matches!(self.core.view.shared.hub.serving(), Serving::Yes { .. })
     }
@@ -224,7 +228,8 @@ impl CellHandle {
                 Ok(self.core.group.status().term)
             }
             Serving::No { leader } => Err(ActError::NotLeader { leader }),
-            // The same promise is guarded here and where the group is asked.
+            // The quorum is checked both here and in the Raft group, so the mutant must bypass
+            // both.
             Serving::Lapsed { .. } if planted(Mutant::ReadWithoutQuorum) => {
                 Ok(self.core.group.status().term)
             }
@@ -232,7 +237,7 @@ impl CellHandle {
         }
     }
 
-    /// Proposes a command and gives the machine's answer.
+    /// Proposes a command and returns the state machine's reply.
     ///
     /// # Errors
     /// See [`ActError`].
@@ -240,9 +245,11 @@ impl CellHandle {
         self.begin(command).await
     }
 
-    /// Begins an act. Where the conversation's actor lives, as it does while a stream is attached, the act
-    /// is in its mailbox when this returns; else it gets there in the order in which the acts are first
-    /// polled.
+    /// Submits an action and returns a future for its result.
+    ///
+    /// If the conversation's actor is running, which it always is while a stream is attached, the
+    /// action is in its mailbox when this returns. Otherwise actions are enqueued in the order in
+    /// which their futures are first polled.
     pub fn begin(&self, command: Command) -> Act {
         match self.hand_over(command) {
             Ok(answer) => Act(Acting::Handed(answer)),
@@ -255,7 +262,7 @@ impl CellHandle {
         }
     }
 
-    /// Gives an act to the actor that lives.
+    /// Enqueues an action without waiting, if its conversation is in the local state.
     fn hand_over(&self, command: Command) -> Result<Answered, NotHanded> {
         let (term, subject) = self.judge(&command)?;
         let command = Box::new(command);
@@ -269,7 +276,8 @@ impl CellHandle {
         }
     }
 
-    /// The term to act in, and the conversation whose actor takes the command.
+    /// Checks that the command may be proposed. Returns the current term and the conversation whose
+    /// actor handles the command.
     fn judge(&self, command: &Command) -> Result<(u64, Option<Subject>), ActError> {
         let term = self.term()?;
         let (allowed, subject) = self.core.view.with(|cell, _| {
@@ -291,7 +299,7 @@ impl CellHandle {
         Ok((term, subject))
     }
 
-    /// An act whose conversation has no actor yet, or that has no conversation.
+    /// Executes an action whose conversation has no actor yet, or that belongs to no conversation.
     async fn act_from_nothing(&self, mut command: Command) -> Result<Done, ActError> {
         let (term, subject) = self.judge(&command)?;
         if let Command::Open(open) = &mut command {
@@ -334,7 +342,7 @@ impl CellHandle {
         })
     }
 
-    /// One of the places for acts outside any conversation.
+    /// Acquires a permit for an action that has no conversation actor.
     fn permit_for_open(&self) -> Result<SemaphorePermit<'_>, ActError> {
         let permit = self.core.direct.try_acquire();
         permit.map_err(|_| ActError::Exhausted {
@@ -342,7 +350,7 @@ impl CellHandle {
         })
     }
 
-    /// Puts an act into an actor's mailbox.
+    /// Puts an action into an actor's mailbox.
     fn give(&self, actor: &ActorRef, command: Box<Command>) -> Result<Answered, NotHanded> {
         let (answer, answered) = oneshot::channel();
         let act = ToActor::Act {
@@ -366,7 +374,8 @@ impl CellHandle {
         }
     }
 
-    /// Whether a customer may open one more now: who may not is refused without anything being looked up before.
+    /// Returns true if the customer's rate limit allows another open. Callers use this to refuse a
+    /// request before doing any lookups for it.
     pub fn admits(&self, open: &Open) -> bool {
         let customer = (open.account.as_str(), open.customer.as_str());
         let now_ms = self.core.view.shared.mono_ms();
@@ -374,7 +383,7 @@ impl CellHandle {
         openers.has_room(customer, now_ms, self.core.customer_limit())
     }
 
-    /// The customers' limit for opens, which have no actor yet.
+    /// Applies the customer rate limit to an open, which has no actor yet to enforce it.
     fn admit(&self, open: &Open) -> Result<(), ActError> {
         let limit = self.core.customer_limit();
         let now_ms = self.core.view.shared.mono_ms();
@@ -391,13 +400,15 @@ impl CellHandle {
         if let Some(actor) = self.known_actor(id, term) {
             return Ok(actor);
         }
-        // A leader that was deposed without knowing it must not end an id for good.
+        // Confirm leadership first. A stale leader must not report that an existing conversation is
+        // missing.
         self.core.group.linearize().await?;
         let missing = Refusal::ConversationNotFound { conversation: id };
         self.known_actor(id, term).ok_or_else(|| missing.into())
     }
 
-    /// The actor of a conversation that the local state has, made if there is none.
+    /// Returns the actor of a conversation, starting it if necessary. Returns `None` if the
+    /// conversation is not in the local state.
     fn known_actor(&self, id: ConversationId, term: u64) -> Option<ActorRef> {
         let hub = &self.core.view.shared.hub;
         if let Some(actor) = hub.live(id) {
@@ -407,7 +418,7 @@ impl CellHandle {
         exists.then(|| hub.actor(id, || activate(&self.core, id, term)))
     }
 
-    /// Reads the state, linearizable; on the leader only.
+    /// Performs a linearizable read of the state. Only the leader can serve it.
     ///
     /// # Errors
     /// See [`ActError`]; never `OutcomeUnknown`.
@@ -419,11 +430,11 @@ impl CellHandle {
         Ok(self.core.view.with(|cell, _| read(cell)))
     }
 
-    /// Attaches a stream that came through `edge` to a conversation after `cursor`; an observer is
-    /// no customer.
+    /// Attaches a stream, connected through `edge`, that receives a conversation's items after
+    /// `cursor`. If `observe` is true, the stream does not count toward customer presence.
     ///
     /// # Errors
-    /// See [`ActError`]; a cursor ahead of the transcript is refused.
+    /// See [`ActError`]. A cursor beyond the end of the transcript is refused.
     pub async fn attach(
         &self,
         conversation: ConversationId,
@@ -437,7 +448,7 @@ impl CellHandle {
             view.with(|cell, _| concern::last_sequence(cell, conversation))
         };
         if last().is_none_or(|last| cursor > last) {
-            // A leader that was deposed without knowing it must not call a good cursor bad.
+            // Confirm leadership first. A stale leader must not reject a valid cursor.
             self.core.group.linearize().await?;
             if last().is_none() {
                 let left = self.left(conversation).await?;
@@ -472,20 +483,22 @@ impl CellHandle {
         })
     }
 
-    /// Opens the stream of an agent's device, which came through `edge`; a word of the agent.
+    /// Opens the event stream for an agent's device, connected through `edge`. This also counts as
+    /// a heartbeat.
     ///
     /// # Errors
-    /// A session that is not in force is refused.
+    /// Returns a refusal if `session` is not the agent's current session.
     pub fn desk(&self, agent: &AgentId, session: Session, edge: NodeId) -> Result<Desk, ActError> {
         let generation = self.core.view.shared.hub.generation();
         self.heartbeat(agent, session, edge)?;
         self.open_desk(agent, generation)
     }
 
-    /// Opens what an agent who is logged in at another cell has to do in this one.
+    /// Opens the event stream for the work that a remote agent, who is signed in to another cell,
+    /// has in this cell.
     ///
     /// # Errors
-    /// `NotLeader` where this node does not serve.
+    /// Returns `NotLeader` if this node is not serving the cell.
     pub fn guest_desk(&self, agent: &AgentId) -> Result<Desk, ActError> {
         let generation = self.core.view.shared.hub.generation();
         self.term()?;
@@ -513,10 +526,10 @@ impl CellHandle {
         })
     }
 
-    /// Notes that an agent's client is alive and speaks through `edge`.
+    /// Records a heartbeat from an agent's client, connected through `edge`.
     ///
     /// # Errors
-    /// A session that is not in force is refused.
+    /// Returns a refusal if `session` is not the agent's current session.
     pub fn heartbeat(
         &self,
         agent: &AgentId,
@@ -544,10 +557,11 @@ impl CellHandle {
         Err(refusal.into())
     }
 
-    /// Passes a marker on to whoever is there; nobody there is no error.
+    /// Relays a typing or read indicator to the connected participants. It succeeds even if none
+    /// are connected.
     ///
     /// # Errors
-    /// `NotLeader` where this node does not serve.
+    /// Returns `NotLeader` if this node is not serving the cell.
     pub fn mark(
         &self,
         conversation: ConversationId,
@@ -558,25 +572,25 @@ impl CellHandle {
         let term = self.term()?;
         let missing = Refusal::ConversationNotFound { conversation };
         let actor = self.known_actor(conversation, term).ok_or(missing)?;
-        // A marker is worth nothing late: a full mailbox drops it.
+        // A late indicator is useless, so it is dropped if the mailbox is full.
         let _ = actor.mailbox.try_send(ToActor::Mark { from, typing, read });
         Ok(())
     }
 }
 
-/// The conversation that a command is about.
+/// The conversation that a command targets.
 #[derive(Clone, Copy)]
 struct Subject {
     id: ConversationId,
-    /// The state has it.
+    /// True if the conversation is in the local state.
     is_here: bool,
 }
 
-/// Why an act is not in a mailbox.
+/// The reason that an action was not put into a mailbox.
 enum NotHanded {
-    /// It certainly was not done.
+    /// The action failed and was not applied.
     Failed(ActError),
-    /// There is no actor, or it has just gone to rest.
+    /// There is no actor, or it was just passivated.
     NoActor {
         command: Box<Command>,
         gone: Option<ActorRef>,

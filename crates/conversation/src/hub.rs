@@ -1,6 +1,7 @@
-//! Where committed events meet the streams that want them: actors by conversation, desks by agent.
-//! Promise: giving an event never waits; an actor that cannot take one is told to read the state again.
-//! Not here: what an actor does with an event (`actor`).
+//! Dispatches committed events to conversation actors and agent streams.
+//!
+//! Dispatching never blocks. If an actor's mailbox is full, the actor is flagged to catch up from
+//! the state. See `actor` for how actors handle events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,33 +19,35 @@ use crate::metrics::Waiting;
 use crate::replica::Owners;
 use crate::stream::{DESK_EVENTS_MAX, DeskEvent, EndReason, Outlet};
 
-/// Shards of the actor table, so that appliers and callers seldom wait for each other.
+/// Number of shards in the actor table. Sharding reduces lock contention between the apply loop and
+/// callers.
 const SHARDS: usize = 64;
 
-/// Whether this node serves the cell, and how well.
+/// Whether this node is serving the cell, and the state of its quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Serving {
-    /// It does not lead, or its first entry is not applied yet.
+    /// The node is not the leader, or has not yet applied the first entry of its term.
     No {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
-    /// It serves in this term.
+    /// The node is serving the cell as its leader.
     Yes {
-        /// The term in which it proposes.
+        /// The term in which the node proposes entries.
         term: u64,
-        /// Milliseconds since a quorum last confirmed it, when that is too long ago.
+        /// Milliseconds since a quorum last confirmed the leader, or `None` if the confirmation is
+        /// recent.
         interrupted_ms: Option<u64>,
     },
-    /// It leads, but no quorum has answered for an election time-out.
+    /// The node is the leader, but has not reached a quorum for an election timeout.
     Lapsed {
-        /// The term in which it led.
+        /// The term in which the node was serving.
         term: u64,
     },
 }
 
 impl Serving {
-    /// Whether it serves, and a quorum confirmed it lately.
+    /// Returns true if the node is serving and a quorum has recently confirmed its leadership.
     pub(crate) fn is_confirmed(self) -> bool {
         matches!(
             self,
@@ -56,24 +59,27 @@ impl Serving {
     }
 }
 
-/// An actor as others see it.
+/// A shared reference to a running actor.
 pub(crate) type ActorRef = Arc<ActorEnd>;
 
-/// What an actor and those who reach it share.
+/// The state that an actor shares with the tasks that send messages to it.
 pub(crate) struct ActorEnd {
     pub(crate) mailbox: mailbox::Sender<ToActor>,
-    /// An event could not be given: the actor reads the state again.
+    /// Set when an event could not be delivered, so that the actor catches up from the state.
     pub(crate) missed: AtomicBool,
-    /// A stream of the customer is attached.
+    /// True while a customer stream is attached.
     pub(crate) customer: AtomicBool,
-    /// Looked at by an actor that takes nothing from its mailbox for now.
+    /// Wakes an actor that has stopped reading its mailbox because it has too many proposals in
+    /// flight.
     pub(crate) woken: Notify,
 }
 
 impl ActorEnd {
-    /// Lets the actor look at what is served, also one that waits for proposals before it takes more.
+    /// Makes the actor check the serving state, even if it is waiting for proposals and not reading
+    /// its mailbox.
     fn wake(&self) {
-        // A full mailbox wakes an actor that reads it; one that does not is notified.
+        // If the mailbox is full, an actor that reads it wakes anyway. An actor that does not is
+        // woken by the notification.
         let _ = self.mailbox.try_send(ToActor::Look);
         self.woken.notify_one();
     }
@@ -81,15 +87,16 @@ impl ActorEnd {
 
 type DeskOutlets = Vec<(u64, Outlet<DeskEvent>)>;
 
-/// The table of live actors and desks of one cell on this node.
+/// The table of running actors and open agent streams for one cell on this node.
 pub(crate) struct Hub {
     actors: Vec<Mutex<BTreeMap<ConversationId, ActorRef>>>,
     desks: Mutex<BTreeMap<AgentId, DeskOutlets>>,
     keys: AtomicU64,
     serving: watch::Sender<Serving>,
-    /// Raised whenever everything of before ends: actors and desks of an older one end themselves.
+    /// Incremented whenever all streams are ended. Actors and agent streams from an older
+    /// generation shut down.
     generation: AtomicU64,
-    /// Actors whose task panicked since the start.
+    /// The number of actor panics since startup.
     pub(crate) panics: AtomicU64,
 }
 
@@ -109,7 +116,7 @@ impl Hub {
         *self.serving.borrow()
     }
 
-    /// Changes what is served; actors and desks learn of it.
+    /// Updates the serving state and notifies actors and agent streams.
     pub(crate) fn set_serving(&self, next: Serving) {
         let mut before = next;
         self.serving.send_if_modified(|now| {
@@ -155,10 +162,12 @@ impl Hub {
         }
     }
 
-    /// Forgets every actor and ends every desk; actors are woken to see the change of serving.
+    /// Removes every actor and ends every agent stream. The actors are woken so that they observe
+    /// the new serving state.
     fn end_all(&self, why: EndReason) {
-        // Before and after: an actor that is made while the table is cleared belongs to neither. All of
-        // them are woken after the last one, so that they see so.
+        // Increment before and after clearing the table, so that an actor created in between has a
+        // stale generation too. All actors are woken after the second increment so that they
+        // notice.
         self.generation.fetch_add(1, Ordering::AcqRel);
         let mut ended = Vec::new();
         for shard in &self.actors {
@@ -170,15 +179,15 @@ impl Hub {
         self.end_desks(why);
     }
 
-    /// Lets every actor look at what is served. An actor does not watch it itself: it would enter and
-    /// leave a list that all actors share for each message.
+    /// Makes every actor check the serving state. Actors do not watch it themselves, because each
+    /// message would then add and remove a waiter in a list shared by all actors.
     fn wake_actors(&self) {
         for shard in &self.actors {
             shard.lock().values().for_each(|actor| actor.wake());
         }
     }
 
-    /// Ends every desk for a reason.
+    /// Ends every agent stream with the given reason.
     pub(crate) fn end_desks(&self, why: EndReason) {
         let desks = std::mem::take(&mut *self.desks.lock());
         for (_, outlet) in desks.values().flatten() {
@@ -195,23 +204,23 @@ impl Hub {
         &self.actors[at]
     }
 
-    /// The actor of a conversation, made by `make` if there is none.
+    /// Returns the actor of a conversation, creating it with `make` if there is none.
     pub(crate) fn actor(&self, id: ConversationId, make: impl FnOnce() -> ActorRef) -> ActorRef {
         self.shard(id).lock().entry(id).or_insert_with(make).clone()
     }
 
-    /// The live actor of a conversation.
+    /// Returns the actor of a conversation if it is running.
     pub(crate) fn live(&self, id: ConversationId) -> Option<ActorRef> {
         self.shard(id).lock().get(&id).cloned()
     }
 
-    /// Whether a stream of the conversation's customer is attached here.
+    /// Returns true if the conversation's customer has a stream attached on this node.
     pub(crate) fn has_customer(&self, id: ConversationId) -> bool {
         self.live(id)
             .is_some_and(|actor| actor.customer.load(Ordering::Acquire))
     }
 
-    /// Takes an actor out of the table if it is still the one that asks.
+    /// Removes `actor` from the table, unless another actor has already replaced it.
     pub(crate) fn forget(&self, id: ConversationId, actor: &ActorRef) {
         let mut shard = self.shard(id).lock();
         if shard
@@ -222,7 +231,7 @@ impl Hub {
         }
     }
 
-    /// What waits in the actors' mailboxes now.
+    /// Returns the current depth of the actors' mailboxes.
     pub(crate) fn waiting(&self) -> Waiting {
         let mut waiting = Waiting::default();
         for shard in &self.actors {
@@ -237,17 +246,17 @@ impl Hub {
         waiting
     }
 
-    /// Live actors now.
+    /// Returns the number of running actors.
     pub(crate) fn actors(&self) -> usize {
         self.actors.iter().map(|shard| shard.lock().len()).sum()
     }
 
-    /// Which of the times between two ends of everything it is.
+    /// Returns the current generation, which changes whenever all streams are ended.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Adds a desk of a generation; false when that one has ended meanwhile.
+    /// Registers an agent stream. Returns false if `generation` is no longer current.
     pub(crate) fn add_desk(
         &self,
         agent: &AgentId,
@@ -280,8 +289,8 @@ impl Hub {
         }
     }
 
-    /// Passes a marker on to one agent's streams where they have ample room: a marker is worth
-    /// nothing late, and a flood of them must not end a desk.
+    /// Sends an indicator to those streams of an agent whose buffer is less than half full. A late
+    /// indicator is useless, and a flood of them must not end the stream.
     pub(crate) fn mark_agent(&self, agent: &AgentId, event: &DeskEvent) {
         let mut desks = self.desks.lock();
         for (_, outlet) in desks.get_mut(agent).into_iter().flatten() {
@@ -291,7 +300,7 @@ impl Hub {
         }
     }
 
-    /// Gives a desk event to one agent's streams.
+    /// Sends an event to all streams of one agent.
     pub(crate) fn tell_agent(&self, agent: &AgentId, event: &DeskEvent) {
         let mut desks = self.desks.lock();
         if let Some(outlets) = desks.get_mut(agent) {
@@ -299,7 +308,7 @@ impl Hub {
         }
     }
 
-    /// Gives committed events to the actors and desks that they concern.
+    /// Delivers committed events to the affected actors and agent streams.
     pub(crate) fn publish(&self, events: Vec<Event>, owners: &impl Owners) {
         if !matches!(self.serving(), Serving::Yes { .. }) {
             return;
@@ -314,7 +323,7 @@ impl Hub {
                     .is_err()
             {
                 actor.missed.store(true, Ordering::Release);
-                // If its mailbox was emptied meanwhile nothing else would wake it.
+                // If the actor drained its mailbox in the meantime, nothing else would wake it.
                 let _ = actor.mailbox.try_send(ToActor::Look);
             }
             let owner = conversation.and_then(|id| owners.owner(id));

@@ -1,35 +1,37 @@
-//! When an agent was last heard from, in the leader's memory, and what follows.
-//! Promise: only changes become entries; under a new leader every lease has its full period again.
-//! Not here: what a change does (the machine), the clock (the caller).
+//! Tracks agent heartbeats in the leader's memory and derives lease state changes from them.
+//!
+//! Only state changes are written to the log, and a new leader gives every lease its full timeout
+//! again. The state machine applies the changes, and the caller provides the time.
 
 use std::collections::BTreeMap;
 
 use domain::cell::command::LeaseState;
 use domain::ids::{AgentId, NodeId, Session};
 
-/// The lease periods that hold for one agent, in milliseconds.
+/// The lease timeouts for one agent, in milliseconds since the last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Periods {
-    /// Silent this long: Suspect.
+    /// Time after which the agent is suspect.
     pub suspect_ms: u64,
-    /// Silent this long: Lost.
+    /// Time after which the agent is lost.
     pub lost_ms: u64,
-    /// Silent this long: the session ends.
+    /// Time after which the session ends.
     pub gone_ms: u64,
 }
 
-/// A session as the machine has it.
+/// An agent's session and lease as recorded in the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Known {
-    /// Who.
+    /// The agent who holds the session.
     pub agent: AgentId,
-    /// The login.
+    /// The agent's current session.
     pub session: Session,
-    /// The lease in force.
+    /// The lease state recorded in the state machine.
     pub lease: LeaseState,
-    /// The periods that hold.
+    /// The timeouts that apply to this agent.
     pub periods: Periods,
-    /// The agent is lost, and its edge has gone meanwhile: work is due that waited for its queue.
+    /// True if the agent was already lost and their edge has since become unreachable, so that work
+    /// that was waiting for its queue's timeout is now due.
     pub overdue: bool,
 }
 
@@ -37,18 +39,18 @@ pub struct Known {
 struct Heard {
     session: Session,
     at_ms: u64,
-    /// Through which edge the agent's word came; `None` at the beginning of a leadership.
+    /// The edge that delivered the heartbeat, or `None` if this leader has not received one yet.
     edge: Option<NodeId>,
 }
 
-/// Last heard, per agent.
+/// The last heartbeat of each agent.
 #[derive(Debug, Default)]
 pub struct Leases {
     heard: BTreeMap<AgentId, Heard>,
 }
 
 impl Leases {
-    /// Notes that `session` of `agent` was heard from through `edge`.
+    /// Records a heartbeat for `session` of `agent`, received through `edge`.
     pub fn hear(&mut self, agent: &AgentId, session: Session, edge: NodeId, now_ms: u64) {
         let word = Heard {
             session,
@@ -63,13 +65,14 @@ impl Leases {
         }
     }
 
-    /// The edge of the last word of an agent.
+    /// Returns the edge that delivered an agent's last heartbeat.
     pub fn edge(&self, agent: &AgentId) -> Option<NodeId> {
         self.heard.get(agent).and_then(|heard| heard.edge)
     }
 
-    /// Compares the sessions of the machine with what was heard; gives the changes to propose.
-    /// A session that was never heard of counts from now: a new leader grants the full period.
+    /// Compares the sessions in the state machine with the recorded heartbeats and returns the
+    /// lease changes to propose. The timer of a session without a heartbeat starts now, so a new
+    /// leader grants the full timeout.
     pub fn changes(
         &mut self,
         sessions: &[Known],
@@ -110,7 +113,8 @@ fn state_after(silent_ms: u64, periods: Periods) -> LeaseState {
     }
 }
 
-/// Whether `due` is a change worth an entry: worse than `now`, or alive again by a word.
+/// Returns true if `due` should be proposed: it is either worse than the current state `now`, or a
+/// return to alive that a heartbeat confirms.
 fn follows(now: LeaseState, due: LeaseState, by_word: bool) -> bool {
     let rank = |state| match state {
         LeaseState::Alive => 0,
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_makes_suspect_then_lost_then_gone_and_a_word_makes_alive() {
+    fn silence_degrades_lease_and_heartbeat_restores_it() {
         let mut leases = Leases::default();
         leases.hear(&ana(LeaseState::Alive).agent, Session(7), EDGE, 0);
         assert_eq!(due(&mut leases, LeaseState::Alive, 14_999), None);
@@ -177,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_an_edge_makes_due_is_lost_once_more_after_the_full_silence() {
+    fn overdue_work_reports_lost_again_after_full_timeout() {
         let mut leases = Leases::default();
         let overdue = Known {
             overdue: true,
@@ -185,12 +189,12 @@ mod tests {
         };
         let mut at = |now_ms| leases.changes(std::slice::from_ref(&overdue), now_ms);
         assert_eq!(at(0), []);
-        assert_eq!(at(59_999), [], "a new leader grants the full period");
+        assert_eq!(at(59_999), [], "a new leader grants the full timeout");
         assert_eq!(at(60_000).len(), 1);
     }
 
     #[test]
-    fn a_new_leader_grants_the_full_period() {
+    fn new_leader_grants_full_timeout() {
         let mut leases = Leases::default();
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_000_000), None);
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_014_999), None);
@@ -201,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_makes_nobody_alive_without_a_word() {
+    fn new_leader_needs_heartbeat_to_mark_agent_alive() {
         let mut leases = Leases::default();
         assert_eq!(due(&mut leases, LeaseState::Suspect, 1_000), None);
         leases.hear(&ana(LeaseState::Suspect).agent, Session(7), EDGE, 1_100);
@@ -212,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_session_s_word_does_not_count() {
+    fn heartbeat_from_older_session_is_ignored() {
         let mut leases = Leases::default();
         leases.hear(&ana(LeaseState::Alive).agent, Session(6), EDGE, 0);
         assert_eq!(
             due(&mut leases, LeaseState::Alive, 20_000),
             None,
-            "counts from now, not from then"
+            "the timer starts now, not at the old heartbeat"
         );
     }
 }

@@ -1,7 +1,8 @@
-//! Conversations that have left the state: what is asked of them is answered from the archive.
-//! Promise: a copy of what was asked before has its first answer; nobody is told that something does not
-//! exist before the archives were asked.
-//! Not here: the archives (`ports::Archive`), judging (`domain`).
+//! Serves requests for conversations that were evicted from the state to the archive.
+//!
+//! A retried request gets the same reply as the original, and a conversation is never reported as
+//! missing before the archives have been checked. Storage is behind `ports::Archive`, and `acd`
+//! decides the replies.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -26,46 +27,53 @@ use crate::concern;
 use crate::error::ActError;
 use crate::handle::CellHandle;
 
-/// Episodes that are followed from the one that a command names: of 2,000 messages each.
+/// Maximum number of successor conversations to follow from the one that a command names. Each
+/// holds up to 2,000 messages.
 const EPISODES_MAX: usize = 64;
-/// Acts and reads that ask an archive at once on one node: each costs a quorum's word, a look-up and at most
-/// a question to every peer, some milliseconds, so that thousands a second pass. Full means come again.
+/// Maximum number of concurrent actions and reads that query the archive. Each costs a quorum round
+/// trip, a lookup and at most one request to every peer. That takes a few milliseconds, so the
+/// limit allows thousands per second. Excess requests get a retry hint.
 pub(crate) const LEFT_MAX: usize = 64;
-/// Opens that look for the customer's earlier conversations at once on one node, each with a page of
-/// [`EARLIER_MAX`] conversations: 13 MiB of usual ones, 256 MiB of the largest. They are not among
-/// [`LEFT_MAX`], nor among the acts outside any conversation: where no archive answers at once, these wait
-/// for [`EARLIER_WAIT`], and neither logins nor opens of known customers wait with them. Full means come again.
+/// Maximum number of concurrent lookups of a customer's earlier conversations. Each loads a page of
+/// [`EARLIER_MAX`] conversations, for a total of 13 MiB typically and 256 MiB at worst. Excess
+/// requests get a retry hint.
+///
+/// This limit is separate from [`LEFT_MAX`] and from the limit on actions without a conversation.
+/// If the archives are slow, these lookups block for [`EARLIER_WAIT`], and they must not delay
+/// sign-ins or opens by known customers.
 pub(crate) const EARLIER_LOOKS_MAX: usize = 256;
-/// Who opens a conversation waits no longer for the customer's earlier ones: the time of a question around the earth and
-/// of another one for a record that is damaged where it was found.
+/// Maximum time that an open waits for the customer's earlier conversations. It allows for one
+/// round trip around the world, plus another if the first copy of a record is corrupt.
 const EARLIER_WAIT: Duration = Duration::from_millis(500);
-/// Where they are only a hint, they are not waited for any longer than this.
+/// Maximum time to wait for earlier conversations when they are only used as a routing hint.
 const HINT_WAIT: Duration = Duration::from_millis(250);
-/// An archive that cannot be read is asked again after this long, in milliseconds.
+/// Retry delay suggested when the archive is unavailable, in milliseconds.
 const ARCHIVE_RETRY_MS: u64 = 500;
 
-/// The archives of a cell's replicas, as its leader uses them.
+/// The leader's access to the archives of a cell's replicas.
 #[derive(Clone)]
 pub struct Archives {
-    /// Where conversations are that have left the state.
+    /// Reads conversations that were evicted from the state.
     pub kept: Arc<dyn Archive>,
-    /// What enough archives are known to hold, while this node leads.
+    /// The range that enough archives have confirmed. It is only updated while this node is the
+    /// leader.
     pub safe: watch::Receiver<Option<Safe>>,
 }
 
-/// The word that enough archives hold what is to leave next, for one leader and one state.
+/// Confirmation that enough archives store the next range to evict. It is valid only for one term
+/// and one eviction position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Safe {
-    /// The term in which the archives were asked.
+    /// The term in which the archives were queried.
     pub term: u64,
-    /// What had left then.
+    /// The log index up to which conversations had been evicted at that time.
     pub after: LogIndex,
-    /// What may leave.
+    /// The range that may be evicted.
     pub next: ArchivedUpto,
 }
 
 impl Archives {
-    /// None: nothing ever leaves the state.
+    /// Returns a configuration without archives, in which nothing is ever evicted from the state.
     pub fn none() -> Self {
         Self {
             kept: Arc::new(NoArchive),
@@ -77,39 +85,40 @@ impl Archives {
 /// A page of ended conversations, newest first.
 #[derive(Debug, Clone, Default)]
 pub struct EndedPage {
-    /// Those that can be read.
+    /// The conversations that could be read.
     pub conversations: Vec<Arc<Conversation>>,
-    /// How many more of this page are damaged here and being fetched from others.
+    /// The number of conversations omitted from this page because the local copy is corrupt and is
+    /// being fetched from peers.
     pub damaged: u32,
-    /// Those of this page that no archive can read any more.
+    /// The conversations of this page that are unreadable in every archive.
     pub lost: Vec<ConversationId>,
-    /// Where to go on; `None` at the end.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<ArchivePlace>,
 }
 
-/// Why a customer's conversations that have left are not known.
+/// The reason that a customer's archived conversations could not be loaded.
 enum NotFound {
-    /// Too many ask.
+    /// Too many lookups are in progress.
     Exhausted(ActError),
-    /// No archive has answered in time, or none can be read.
+    /// No archive responded in time, or none is readable.
     Unread(ports::ArchiveError),
 }
 
-/// What came of asking the archive.
+/// The result of resolving a command against the archive.
 pub(crate) enum Asked {
-    /// It has the answer.
+    /// The archived record determined the reply.
     Answered(Done),
-    /// The conversation goes on in one that the state has: the command is for that.
+    /// The conversation has a successor in the state, and the command must be sent to that.
     GoesOn(ConversationId, Box<Command>),
 }
 
-/// The key under which an archive finds the conversations of a customer.
+/// Returns the key under which the archive indexes a customer's conversations.
 pub fn archive_key(account: &AccountId, customer: &CustomerKey) -> Bytes {
-    // Names hold no zero byte, so no two pairs have one key.
+    // Names cannot contain a zero byte, so distinct pairs have distinct keys.
     Bytes::from(format!("{account}\0{customer}"))
 }
 
-/// Where an ended conversation stands among others, as in the archive.
+/// Returns the sort position of an ended conversation, in the order that the archive uses.
 pub fn archive_place(ended: &Conversation) -> ArchivePlace {
     ArchivePlace {
         closed_ms: ended.last_wall_ms(),
@@ -117,7 +126,7 @@ pub fn archive_place(ended: &Conversation) -> ArchivePlace {
     }
 }
 
-/// Whether an ended conversation that is still in the state is looked for.
+/// Returns true if an ended conversation that is still in the state matches the query.
 fn fits(ended: &Conversation, query: &ArchiveQuery) -> bool {
     let at = archive_place(ended);
     let within = (query.from_ms..query.to_ms).contains(&at.closed_ms);
@@ -130,14 +139,15 @@ fn fits(ended: &Conversation, query: &ArchiveQuery) -> bool {
     within && follows && is_of()
 }
 
-/// One page of what the state and the archive have, which may both have the same, and where the next begins.
+/// Merges results from the state and the archive, which may overlap, into one page. Also returns
+/// the cursor for the next page.
 fn merged(
     here: Vec<Arc<Conversation>>,
     archived: Vec<Arc<Conversation>>,
     next: Option<ArchivePlace>,
     size: usize,
 ) -> (Vec<Arc<Conversation>>, Option<ArchivePlace>) {
-    // What the archive's page does not reach is of the next page.
+    // Conversations beyond the end of the archive's page belong to the next page.
     let reached = |found: &Arc<Conversation>| next.is_none_or(|next| archive_place(found) >= next);
     let here = here.into_iter().filter(reached);
     let mut by_place: BTreeMap<ArchivePlace, Arc<Conversation>> = BTreeMap::new();
@@ -157,7 +167,7 @@ fn merged(
 }
 
 impl CellHandle {
-    /// A conversation, from the state or from the archive.
+    /// Returns a conversation from the state or from the archive.
     ///
     /// # Errors
     /// See [`ActError`]; never `OutcomeUnknown`.
@@ -166,7 +176,7 @@ impl CellHandle {
         self.here_or_left(id).await
     }
 
-    /// The same without asking a quorum: for a caller that has.
+    /// Like `conversation`, but for a caller that has already confirmed leadership with a quorum.
     async fn here_or_left(&self, id: ConversationId) -> Result<Arc<Conversation>, ActError> {
         let here = self.view().with(|cell, _| cell.conversation(id).cloned());
         match here {
@@ -175,7 +185,7 @@ impl CellHandle {
         }
     }
 
-    /// The conversations before one, newest first, at most `limit`: the chain of episodes.
+    /// Returns up to `limit` predecessors of a conversation, newest first.
     ///
     /// # Errors
     /// See [`ActError`]; never `OutcomeUnknown`.
@@ -191,11 +201,11 @@ impl CellHandle {
         {
             let before = match self.here_or_left(id).await {
                 Ok(before) => before,
-                // Older than what archives keep.
+                // The predecessor is older than the archive's retention period.
                 Err(ActError::Refused(Refusal::ConversationNotFound { .. })) => break,
-                // Which one was before it, it alone said.
+                // Only the lost record had the link to its predecessor.
                 Err(ActError::Lost { conversation }) => {
-                    tracing::warn!(%conversation, "what was before a lost conversation is not known");
+                    tracing::warn!(%conversation, "cannot find the predecessors of a lost conversation");
                     break;
                 }
                 Err(error) => return Err(error),
@@ -206,9 +216,12 @@ impl CellHandle {
         Ok(found)
     }
 
-    /// The agent who served a customer last, in a conversation that ended at `from_ms`, Unix milliseconds, or later. Only a
-    /// hint: nobody, where an archive cannot be read soon, and for a customer whose conversation is still open, unless its first
-    /// words are to find the queue.
+    /// Returns the agent who last served a customer in a conversation that ended at or after
+    /// `from_ms` (Unix milliseconds).
+    ///
+    /// The result is only a hint. It is `None` if the archive does not respond quickly, or if the
+    /// customer has an open conversation, unless that conversation is still to be routed by its
+    /// first message.
     pub async fn served_last(
         &self,
         (account, customer): (&AccountId, &CustomerKey),
@@ -243,8 +256,11 @@ impl CellHandle {
         earlier.iter().find_map(|found| served_by(found, from_ms))
     }
 
-    /// A customer's conversations that ended at `from_ms`, Unix milliseconds, or later: the last 8, newest first. Only a hint:
-    /// where an archive cannot be read soon, those that the state still has.
+    /// Returns a customer's last 8 conversations that ended at or after `from_ms` (Unix
+    /// milliseconds), newest first.
+    ///
+    /// The result is only a hint. If the archive does not respond quickly, it contains only the
+    /// conversations that are still in the state.
     pub async fn lately(
         &self,
         (account, customer): (&AccountId, &CustomerKey),
@@ -269,7 +285,7 @@ impl CellHandle {
         }
         let left = self.last_left(cell, (account, customer), from_ms, HINT_WAIT);
         for past in left.await.unwrap_or_default() {
-            // What is about to leave the state is in both.
+            // A conversation that is about to be evicted is in both the state and the archive.
             if found.len() < EARLIER_MAX && found.iter().all(|known| known.id != past.id) {
                 found.push(past);
             }
@@ -277,13 +293,13 @@ impl CellHandle {
         found
     }
 
-    /// A page of conversations that have ended, from the state and from the archive.
+    /// Returns a page of ended conversations from the state and the archive.
     ///
     /// # Errors
-    /// When no archive can be read at present.
+    /// Fails if no archive is currently readable.
     pub async fn ended(&self, query: ArchiveQuery) -> Result<EndedPage, ports::ArchiveError> {
         self.know_what_has_left().await?;
-        // Read before the archive, which then has what leaves meanwhile.
+        // Read the state first, so that a conversation evicted in between is found in the archive.
         let (cell, here) = self.view().with(|cell, _| {
             let state = cell.state();
             let ended: Vec<_> = state.ended_conversations().cloned().collect();
@@ -306,10 +322,10 @@ impl CellHandle {
         })
     }
 
-    /// What ended on days that were, summed up, as far as it has left the state.
+    /// Returns a historical report, aggregated over the conversations that have been archived.
     ///
     /// # Errors
-    /// When no archive can be read at present.
+    /// Fails if no archive is currently readable.
     pub async fn report(
         &self,
         query: ReportQuery,
@@ -319,7 +335,8 @@ impl CellHandle {
         self.core.archive.report(cell.0, query).await
     }
 
-    /// What has left since must be asked for as well.
+    /// Waits for a linearizable read barrier, so that the archive query covers all recently evicted
+    /// conversations.
     async fn know_what_has_left(&self) -> Result<(), ports::ArchiveError> {
         let current = self.core.group.linearize().await;
         current.map_err(|error| ports::ArchiveError::Unreachable {
@@ -328,13 +345,13 @@ impl CellHandle {
         Ok(())
     }
 
-    /// The copy of a conversation that has left the state. The caller has asked a quorum.
+    /// Loads an archived conversation. The caller must have confirmed leadership with a quorum.
     pub(crate) async fn left(&self, id: ConversationId) -> Result<Arc<Conversation>, ActError> {
         let _permit = self.permit_for_left()?;
         self.left_within(id).await
     }
 
-    /// The same for whoever has a place among those who ask.
+    /// Like `load_archived`, but for a caller that already holds an archive permit.
     async fn left_within(&self, id: ConversationId) -> Result<Arc<Conversation>, ActError> {
         let missing = || Refusal::ConversationNotFound { conversation: id }.into();
         let may = self.view().with(|cell, _| cell.state().may_have_left(id));
@@ -347,7 +364,7 @@ impl CellHandle {
             Ok(None) => Err(missing()),
             Err(ports::ArchiveError::Lost) => Err(ActError::Lost { conversation: id }),
             Err(error) => {
-                tracing::warn!(conversation = %id, %error, "a conversation that has left cannot be read");
+                tracing::warn!(conversation = %id, %error, "failed to read an archived conversation");
                 let retry_after_ms = ARCHIVE_RETRY_MS;
                 Err(Refusal::LookAgain {
                     conversation: id,
@@ -358,7 +375,7 @@ impl CellHandle {
         }
     }
 
-    /// Answers a command for a conversation that the state does not have.
+    /// Resolves a command for a conversation that is not in the state.
     pub(crate) async fn ask_archive(
         &self,
         mut id: ConversationId,
@@ -366,7 +383,8 @@ impl CellHandle {
     ) -> Result<Asked, ActError> {
         self.admit_to_left(id)?;
         let _permit = self.permit_for_left()?;
-        // A leader that was deposed without knowing it must not end an id for good.
+        // Confirm leadership first. A stale leader must not report that an existing conversation is
+        // missing.
         self.core.group.linearize().await?;
         for _ in 0..EPISODES_MAX {
             if self.view().with(|cell, _| concern::exists(cell, id)) {
@@ -390,9 +408,11 @@ impl CellHandle {
         Err(Refusal::ConversationClosed { conversation: id }.into())
     }
 
-    /// For an `open` that may repeat one whose conversation has left: the first answer. For a customer
-    /// whom the state does not know: the last conversation. An archive that cannot be read, or not soon, keeps
-    /// nobody from opening.
+    /// Checks the customer's archived conversations before an open is proposed.
+    ///
+    /// If the open is a retry of one whose conversation was archived, returns the original reply.
+    /// If the state does not know the customer, links the open to their last conversation. A slow
+    /// or unreadable archive never blocks the open.
     pub(crate) async fn look_for_earlier(&self, open: &mut Open) -> Result<Option<Done>, ActError> {
         let (any_left, known) = self.view().with(|cell, _| {
             let state = cell.state();
@@ -408,7 +428,7 @@ impl CellHandle {
             Ok(earlier) => earlier,
             Err(NotFound::Exhausted(error)) => return Err(error),
             Err(NotFound::Unread(error)) => {
-                tracing::warn!(%error, "a customer's earlier conversations cannot be read");
+                tracing::warn!(%error, "failed to read a customer's earlier conversations");
                 return Ok(None);
             }
         };
@@ -423,8 +443,8 @@ impl CellHandle {
         Ok(None)
     }
 
-    /// A customer's last conversations that have left and ended at `from_ms`, Unix milliseconds, or later, newest first. No
-    /// archive is waited for any longer than `within`.
+    /// Returns a customer's latest archived conversations that ended at or after `from_ms` (Unix
+    /// milliseconds), newest first. Waits at most `within` for the archive.
     async fn last_left(
         &self,
         cell: CellId,
@@ -442,19 +462,20 @@ impl CellHandle {
         };
         let found = timeout(within, self.core.archive.find(cell.0, query)).await;
         let found = found.unwrap_or_else(|_| {
-            let reason = format!("no answer within {} ms", within.as_millis());
+            let reason = format!("no response within {} ms", within.as_millis());
             Err(ports::ArchiveError::Unreachable { reason })
         });
         let page = found.map_err(NotFound::Unread)?;
         if page.damaged > 0 || !page.lost.is_empty() {
             tracing::warn!(
-                "earlier conversations of a customer are damaged, and are not looked at"
+                "ignoring earlier conversations of a customer because their records are corrupt"
             );
         }
         decoded(&page.records).map_err(NotFound::Unread)
     }
 
-    /// The limit for acts on one conversation that is not in the state and has no actor to keep one.
+    /// Applies the rate limit to a conversation that is not in the state and so has no actor to
+    /// enforce it.
     fn admit_to_left(&self, id: ConversationId) -> Result<(), ActError> {
         let limit = self.core.customer_limit();
         let now_ms = self.core.view.shared.mono_ms();
@@ -463,7 +484,7 @@ impl CellHandle {
         taken.map_err(|retry_after_ms| Refusal::TooManyRequests { retry_after_ms }.into())
     }
 
-    /// One of the places for opens that look for earlier conversations.
+    /// Acquires a permit to look up a customer's earlier conversations.
     fn permit_for_look(&self) -> Result<SemaphorePermit<'_>, ActError> {
         let permit = self.core.looks.try_acquire();
         permit.map_err(|_| ActError::Exhausted {
@@ -471,7 +492,7 @@ impl CellHandle {
         })
     }
 
-    /// One of the places for those who ask an archive.
+    /// Acquires a permit to query the archive.
     fn permit_for_left(&self) -> Result<SemaphorePermit<'_>, ActError> {
         let permit = self.core.left.try_acquire();
         permit.map_err(|_| ActError::Exhausted {
@@ -480,7 +501,7 @@ impl CellHandle {
     }
 }
 
-/// The agent who had an ended conversation last, if it ended at that time or later.
+/// Returns the last agent of an ended conversation, if it ended at or after `from_ms`.
 fn served_by(ended: &Conversation, from_ms: u64) -> Option<AgentId> {
     let agent = match &ended.phase {
         Phase::Closed(closed) => closed.agent.as_ref(),

@@ -1,7 +1,17 @@
-//! Conversations on the leader of their cell: actors, streams, leases, the leader's own duties.
-//! Promise: whatever is answered or shown was committed; a bound that is reached is a refusal with
-//! a retry hint.
-//! Not here: decisions (`domain`), consensus (`raft`), gRPC (`api`).
+//! Runs a cell's conversations on its leader: actors, client streams, agent leases and the leader's
+//! background tasks.
+//!
+//! - `CellReplica` applies committed log entries to the state machine on every replica, and
+//!   `ReplicaView` reads the result.
+//! - `CellHandle` is the entry point for the API. It sends each command to the conversation's
+//!   actor, which preserves order and proposes the command to the Raft group. Commands for archived
+//!   conversations are answered from the archive.
+//! - The dispatcher delivers committed events to actors and agent streams.
+//! - The leader loop proposes timer ticks, lease changes, configuration updates and checkpoints.
+//!
+//! Clients only see results and events that have been committed. When a limit is reached, the
+//! request is refused with a retry hint. Business rules are in `acd`, consensus is in `raft`, and
+//! the gRPC services are in `api`.
 
 #[cfg(test)]
 extern crate self as conversation;

@@ -1,24 +1,25 @@
-//! How much one customer may ask in a window, before anything is proposed.
-//! Promise: at most `max` commands of one customer in any window; memory is bounded.
-//! Not here: limits per address or tenant (the edge).
+//! Sliding-window rate limits per customer, applied before a command is proposed.
+//!
+//! A customer can submit at most `max` commands in any window, and memory use is bounded. The edge
+//! enforces limits per address and per tenant.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// Customers remembered for opens; the oldest is forgotten first. 64 bytes each: 4 MiB.
+/// Maximum number of customers tracked by one limiter. The oldest is evicted first. At 64 bytes
+/// each, this is 4 MiB.
 pub const OPENERS_MAX: usize = 65_536;
 
-/// The commands of one customer in the present window.
+/// The timestamps of one customer's commands in the current window.
 #[derive(Debug, Clone, Default)]
 pub struct Window {
     taken_ms: VecDeque<u64>,
 }
 
 impl Window {
-    /// Takes one command at `now_ms`, or says after how many milliseconds there is room.
-    /// `max` of 0 lifts the limit.
+    /// Admits one command at `now_ms` if the limit allows it. A `max` of 0 disables the limit.
     ///
     /// # Errors
-    /// The milliseconds until the oldest command leaves the window, at least 1.
+    /// Returns the milliseconds until the oldest command leaves the window, at least 1.
     pub fn take(&mut self, now_ms: u64, max: u32, window_ms: u64) -> Result<(), u64> {
         if max == 0 {
             return Ok(());
@@ -42,8 +43,8 @@ impl Window {
     }
 }
 
-/// The windows of customers who open conversations, bounded; also of conversations that have left, each
-/// under its id in place of the customer.
+/// A bounded set of rate limit windows for customers who open conversations. It is also used for
+/// archived conversations, with the conversation ID as the customer key.
 #[derive(Debug, Default)]
 pub struct Openers {
     windows: BTreeMap<(String, String), Window>,
@@ -51,7 +52,7 @@ pub struct Openers {
 }
 
 impl Openers {
-    /// Whether [`Self::take`] would take one more now.
+    /// Returns true if [`Self::take`] would admit another request now.
     pub fn has_room(
         &self,
         (account, customer): (&str, &str),
@@ -65,10 +66,10 @@ impl Openers {
         max == 0 || recent.count() < max as usize
     }
 
-    /// Takes one open of a customer of an account; see [`Window::take`].
+    /// Admits one request from a customer of a channel account. See [`Window::take`].
     ///
     /// # Errors
-    /// The milliseconds to wait.
+    /// Returns the milliseconds to wait before retrying.
     pub fn take(
         &mut self,
         account: &str,
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sixteen_in_ten_seconds_pass_and_the_next_is_told_when() {
+    fn request_over_limit_gets_retry_delay() {
         let mut window = Window::default();
         for n in 0..16 {
             assert_eq!(window.take(n * 100, 16, 10_000), Ok(()));
@@ -108,13 +109,13 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_zero_is_no_limit() {
+    fn zero_disables_the_limit() {
         let mut window = Window::default();
         assert!((0..1_000).all(|_| window.take(0, 0, 10_000).is_ok()));
     }
 
     #[test]
-    fn openers_are_counted_apart() {
+    fn customers_are_limited_independently() {
         let mut openers = Openers::default();
         assert_eq!(openers.take("web", "a", 0, (1, 100)), Ok(()));
         assert_eq!(openers.take("web", "b", 0, (1, 100)), Ok(()));

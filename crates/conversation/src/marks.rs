@@ -1,25 +1,28 @@
-//! The machine's chain at the entries applied last, so that what others had there can be compared.
-//! Promise: a fixed bound of memory; what is remembered is what this replica has applied.
-//! Not here: the log's chain (the group), which index is asked for (`leader::checkpoint`).
+//! Keeps the state machine hashes of the most recently applied entries for comparison with other
+//! replicas.
+//!
+//! Memory use is fixed, and only entries that this replica has applied are kept. The Raft group
+//! keeps the log hashes, and `leader::checkpoint` chooses the index to compare.
 
 use std::collections::VecDeque;
 
 use domain::cell::checkpoint::Digest;
 use domain::ids::LogIndex;
 
-/// Entries remembered. A checkpoint is due every 10,000 entries, so the last one is always among
-/// them; at 20,000 entries/s, the most of a cell, they span 0.8 s, while asking all voters and logging
-/// the answer takes some round trips. 24 bytes each: 384 KiB a cell.
+/// Number of hashes kept. A checkpoint is due every 10,000 entries, so its index is always covered.
+/// At a cell's peak rate of 20,000 entries/s the buffer spans 0.8 s, while collecting hashes and
+/// committing the checkpoint takes a few round trips. At 24 bytes each, this is 384 KiB per cell.
 const MARKS_MAX: usize = 16_384;
 
-/// The last entries with the chain after each, oldest first.
+/// The state machine hash after each of the most recent entries, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
     last: VecDeque<(LogIndex, Digest)>,
 }
 
 impl Marks {
-    /// Remembers the chain after an entry, which follows all that are remembered.
+    /// Records the hash after the entry at `index`, which must be greater than all recorded
+    /// indexes.
     pub(crate) fn push(&mut self, index: LogIndex, chain: Digest) {
         if self.last.len() == MARKS_MAX {
             self.last.pop_front();
@@ -27,13 +30,14 @@ impl Marks {
         self.last.push_back((index, chain));
     }
 
-    /// The chain after the entry at an index, if it was a command and is remembered.
+    /// Returns the hash after the entry at `index`, if that entry was a command and is still in the
+    /// buffer.
     pub(crate) fn at(&self, index: LogIndex) -> Option<Digest> {
         let found = self.last.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         self.last.get(found).map(|(_, chain)| *chain)
     }
 
-    /// Begins anew from a state that came from elsewhere.
+    /// Clears the buffer and starts from the hash of a restored state.
     pub(crate) fn restart(&mut self, index: LogIndex, chain: Digest) {
         self.last.clear();
         self.push(index, chain);
@@ -45,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_entries_are_remembered_and_no_others() {
+    fn only_most_recent_hashes_are_kept() {
         let mut marks = Marks::default();
         let chain = |n: u64| Digest([n as u8; 16]);
         // Every third index is a command.
@@ -55,7 +59,7 @@ mod tests {
         }
         assert_eq!(marks.at(LogIndex(3)), None, "forgotten");
         assert_eq!(marks.at(LogIndex(6)), Some(chain(6)));
-        assert_eq!(marks.at(LogIndex(7)), None, "no command");
+        assert_eq!(marks.at(LogIndex(7)), None, "not a command");
         assert_eq!(marks.last.len(), MARKS_MAX);
         marks.restart(LogIndex(5), chain(1));
         assert_eq!(marks.at(LogIndex(6)), None);

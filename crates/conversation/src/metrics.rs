@@ -1,66 +1,67 @@
-//! What is shown of a cell's actors and of its floor.
-//! Promise: read when somebody asks; nothing is counted on the way of a message.
-//! Not here: the page on which it stands (`node::metrics`); the floor's counters, which are folds of the log
-//! (`domain`).
+//! Metric definitions for a cell's actors and alarms.
+//!
+//! Values are read at scrape time, so they add no cost to message handling. The `server` crate
+//! serves the metrics endpoint, and `acd` derives the contact center statistics from the log.
 
 use runtime::measure::{Kind, Series};
 
-/// Actors.
+/// The number of running actors.
 pub const ACTORS: Series = Series {
     name: "antiphon_actors",
     kind: Kind::Gauge,
-    help: "Conversations with a live actor on this node.",
+    help: "Number of conversations with a running actor on this node.",
     labels: &["cell"],
 };
-/// Failed actors.
+/// The number of actor panics.
 pub const ACTOR_FAILURES: Series = Series {
     name: "antiphon_actor_failures_total",
     kind: Kind::Counter,
-    help: "Actors that have failed; each harmed its own conversation's streams alone.",
+    help: "Number of actor panics. Each one affects only the streams of its own conversation.",
     labels: &["cell"],
 };
-/// Actors with work.
+/// The fraction of actors with pending messages.
 pub const BUSY_RATIO: Series = Series {
     name: "antiphon_actor_busy_ratio",
     kind: Kind::Gauge,
-    help: "Share of the actors in whose mailbox a message waits at this moment; a share that stays near 1 means that \
-           they cannot keep up.",
+    help: "Fraction of actors that currently have a message in their mailbox. A value that stays near \
+     1 means that the actors cannot keep up.",
     labels: &["cell"],
 };
-/// What waits for actors.
+/// The number of messages in actor mailboxes.
 pub const MAILBOX_DEPTH: Series = Series {
     name: "antiphon_actor_mailbox_depth",
     kind: Kind::Gauge,
-    help: "Messages that wait in actors' mailboxes: of all actors together (sum) and of the fullest one (max, at most \
-           256).",
-    labels: &["cell", "of"],
+    help: "Messages waiting in actor mailboxes: the total over all actors (sum) and the depth of the \
+     fullest mailbox (max, at most 256).",
+    labels: &["cell", "stat"],
 };
 
-/// What a person should see.
+/// The number of alarms that need an operator's attention.
 pub const ALARMS: Series = Series {
     name: "antiphon_alarms_total",
     kind: Kind::Counter,
-    help: "What cells found that a person should see, by kind: leader_unstable, offers_lapse (agents' desks may show no \
-           offers), nobody_eligible, defect, set_aside (a conversation after a defect), attribute_unknown (clients say more \
-           of customers than the floor plan knows). The log of the node that led says more, and what to do.",
+    help: "Alarms raised by cells, by kind: leader_unstable, offers_expiring (agent clients may not be \
+     showing offers), no_eligible_agents, defect, quarantined (a conversation was isolated after a \
+     bug), attribute_unknown (a client sent a customer attribute that the routing configuration \
+     does not declare). The log of the node that was the leader has details and next steps.",
     labels: &["cell", "kind"],
 };
 
-/// What waits in the mailboxes of a cell's actors.
+/// Mailbox depth statistics for a cell's actors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Waiting {
-    /// In all of them.
+    /// The total number of messages in all mailboxes.
     pub sum: usize,
-    /// In the fullest.
+    /// The number of messages in the fullest mailbox.
     pub max: usize,
-    /// Actors that were looked at.
+    /// The number of actors sampled.
     pub actors: usize,
-    /// Those among them that have not taken up all of theirs.
+    /// The number of sampled actors with a non-empty mailbox.
     pub busy: usize,
 }
 
 impl Waiting {
-    /// The share of actors that have something to do, 0 to 1.
+    /// Returns the fraction of actors with pending messages, from 0 to 1.
     #[must_use]
     pub fn busy_ratio(&self) -> f64 {
         self.busy as f64 / self.actors.max(1) as f64

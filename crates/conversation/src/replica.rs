@@ -1,6 +1,8 @@
-//! The cell machine behind its group: entries in, replies and events out.
-//! Promise: readers see the state between batches of entries, never inside one entry.
-//! Not here: deciding (`domain`), streams (`hub`).
+//! Connects a cell's state machine to its Raft group: applies committed entries and emits replies
+//! and events.
+//!
+//! Readers never observe a partially applied entry. The rules are in `acd`, and `dispatcher`
+//! delivers the events to streams.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,9 +30,9 @@ use crate::hub::Hub;
 use crate::leader::Seen;
 use crate::marks::Marks;
 
-/// Who owns a conversation, for the fan-out of events.
+/// Looks up the agent assigned to a conversation, for event fan-out.
 pub(crate) trait Owners {
-    /// The agent who owns it, if one does.
+    /// Returns the agent who owns the conversation, if any.
     fn owner(&self, conversation: ConversationId) -> Option<AgentId>;
 }
 
@@ -40,44 +42,44 @@ impl Owners for Cell {
     }
 }
 
-/// What the replica, its readers and the leader share.
+/// State shared by the replica, its readers and the leader tasks.
 pub(crate) struct Shared {
     pub(crate) cell: RwLock<Cell>,
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) clock: Mutex<CellClock>,
     pub(crate) hub: Arc<Hub>,
-    /// What the leader found wrong about checkpoints, if it did.
+    /// The description of the last failed checkpoint comparison on this leader, if any.
     pub(crate) alarm: Mutex<Option<String>>,
-    /// What the machine found that a person should see.
+    /// Counters for the alarms that the state machine raised.
     pub(crate) alarms: Alarms,
-    /// Cells that do not answer the leader here, with for how long, in milliseconds.
+    /// Cells that do not respond to the local leader, with the duration in milliseconds.
     pub(crate) silent: Mutex<BTreeMap<CellId, u64>>,
     marks: Mutex<Marks>,
-    /// Commands that were passed over, the last ones: whoever sent one asks again, and the copy would
-    /// stop every replica anew.
+    /// The most recent commands that an operator skipped. Their senders retry them, and a retry
+    /// would halt every replica again unless it is refused.
     passed_over: Mutex<VecDeque<(LogIndex, Command)>>,
     started: Instant,
 }
 
-/// Commands that are remembered because they were passed over; each of at most 64 KiB, and an operator
-/// wrote a word for each.
+/// Maximum number of skipped commands to remember. Each is at most 64 KiB, and each required an
+/// operator to write a skip marker.
 const PASSED_OVER_MAX: usize = 16;
 
 impl Shared {
-    /// Where the same command was passed over, if it was.
+    /// Returns the log index at which an identical command was skipped, if any.
     pub(crate) fn passed_over(&self, command: &Command) -> Option<LogIndex> {
         let passed_over = self.passed_over.lock();
         let mut same = passed_over.iter().filter(|(_, known)| known == command);
         same.next().map(|(index, _)| *index)
     }
 
-    /// This node's monotonic clock in milliseconds.
+    /// Returns this node's monotonic time in milliseconds.
     pub(crate) fn mono_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// The machine that a group applies its entries to.
+/// The state machine to which a cell's Raft group applies its entries.
 pub struct CellReplica {
     shared: Arc<Shared>,
     applier: Applier,
@@ -86,29 +88,30 @@ pub struct CellReplica {
     last: u64,
     tracer: Tracer,
     control: Aside<watch::Receiver<Option<VersionedPlan>>>,
-    /// Why the state of the last snapshot could not be taken over: the program is too old for it.
+    /// Set if the last snapshot could not be restored because this binary is too old to read it.
     too_old: Option<MustStop>,
 }
 
-/// A reader of the local replica; possibly stale.
+/// Read access to the local replica, whose state may be stale.
 #[derive(Clone)]
 pub struct View {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl View {
-    /// Reads the state and the index that it holds for. The reader must be quick: entries wait.
+    /// Calls `read` with the state and its applied index. The closure must be fast because it
+    /// blocks the apply loop.
     pub fn with<T>(&self, read: impl FnOnce(&Cell, LogIndex) -> T) -> T {
         let cell = self.shared.cell.read();
         read(&cell, cell.applied())
     }
 
-    /// Follows the applied index.
+    /// Subscribes to changes of the applied index.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.shared.applied.subscribe()
     }
 
-    /// What this replica has at an index, with the chain of its log there.
+    /// Returns this replica's hashes at `index`, given the `log` hash at that index.
     pub fn seen(&self, index: LogIndex, log: Option<[u8; 16]>) -> Seen {
         match (self.shared.marks.lock().at(index), log) {
             (Some(machine), Some(log)) => Seen::Mark {
@@ -121,25 +124,26 @@ impl View {
         }
     }
 
-    /// The last checkpoint, and how many milliseconds of cell time ago it was logged.
+    /// Returns the last checkpoint and its age in milliseconds of cell time.
     pub fn checkpoint(&self) -> Option<(Checkpoint, u64)> {
         let now = self.shared.clock.lock().stamp(self.shared.mono_ms());
         let last = self.with(|cell, _| cell.state().meta().checkpoint)?;
         Some((last, now.since_ms(last.at)))
     }
 
-    /// What the leader here found wrong about checkpoints, if it did.
+    /// Returns the current checkpoint alarm, if this node is the leader and the voters did not
+    /// agree on their hashes.
     pub fn alarm(&self) -> Option<String> {
         self.shared.alarm.lock().clone()
     }
 
-    /// What the machine found that a person should see, by kind, while this node led.
+    /// Returns the number of alarms of each kind that were raised while this node was the leader.
     pub fn alarms(&self) -> Vec<(&'static str, u64)> {
         self.shared.alarms.counts().collect()
     }
 
-    /// Makes this replica's machine chain another one from the next entry on, as a machine would that
-    /// does something else than the others.
+    /// Corrupts this replica's state machine hash from the next entry on, to simulate a replica
+    /// that has diverged.
     #[cfg(feature = "defects")]
     pub fn spoil(&self, with: u8) {
         let mut cell = self.shared.cell.write();
@@ -148,15 +152,16 @@ impl View {
         cell.set_chain(chain);
     }
 
-    /// Brings this replica to a state that takes long to come to; to be done to every replica alike.
+    /// Injects a state that would take a long time to reach normally. Tests must apply it to every
+    /// replica.
     #[cfg(feature = "defects")]
     pub fn plant(&self, planted: domain::cell::Planted) {
         self.shared.cell.write().plant(planted);
     }
 
-    /// Conversations whose customer the machine believes to be there while no stream of that customer is attached here,
-    /// with the number of the time since streams were last ended; `None` where the cell is not served from here, or no
-    /// quorum confirms it.
+    /// Returns the dispatcher's generation and the conversations whose customer is recorded as
+    /// connected but has no stream on this node. Returns `None` if this node is not serving the
+    /// cell or has no confirmed quorum.
     pub fn unattended(&self) -> Option<(u64, Vec<ConversationId>)> {
         let hub = &self.shared.hub;
         let served = hub.serving().is_confirmed();
@@ -172,28 +177,28 @@ impl View {
         })
     }
 
-    /// Conversations with a live actor here.
+    /// Returns the number of running conversation actors on this node.
     pub fn actors(&self) -> usize {
         self.shared.hub.actors()
     }
 
-    /// Cell time at this moment, which goes on while no entry comes.
+    /// Returns the current cell time, which advances even when no entries are applied.
     pub fn now(&self) -> CellTime {
         self.with(|cell, _| self.now_beside(cell))
     }
 
-    /// The same for a reader who has the state at hand.
+    /// Like `now`, but for a caller that already holds the state.
     pub fn now_beside(&self, cell: &Cell) -> CellTime {
         let clock = *self.shared.clock.lock();
         cell.now().max(clock.stamp(self.shared.mono_ms()))
     }
 
-    /// What waits in the mailboxes of those actors.
+    /// Returns the mailbox depth statistics of this cell's actors.
     pub fn waiting(&self) -> crate::metrics::Waiting {
         self.shared.hub.waiting()
     }
 
-    /// Actors that have failed since the start.
+    /// Returns the number of actor panics since startup.
     pub fn actor_failures(&self) -> u64 {
         self.shared
             .hub
@@ -202,7 +207,7 @@ impl View {
     }
 }
 
-/// Makes an empty replica of a cell and the reader of it.
+/// Creates an empty replica of a cell and a view for reading it.
 pub fn replica(cell: CellId) -> (CellReplica, View) {
     let shared = Arc::new(Shared {
         cell: RwLock::new(Cell::new(cell)),
@@ -232,22 +237,23 @@ pub fn replica(cell: CellId) -> (CellReplica, View) {
 }
 
 impl CellReplica {
-    /// The same, showing what it applies of requests that are traced.
+    /// Sets the tracer that records spans for the entries of traced requests.
     #[must_use]
     pub fn traced(mut self, tracer: Tracer) -> Self {
         self.tracer = tracer;
         self
     }
 
-    /// The same, with the newest floor plan of the control group at hand for the planted bug that reads it.
+    /// Gives the replica access to the control group's latest routing configuration. Only the
+    /// `ReadControlInApply` mutant reads it.
     #[must_use]
     pub fn beside(mut self, control: &watch::Receiver<Option<VersionedPlan>>) -> Self {
         self.control.put(|| control.clone());
         self
     }
 
-    /// Shows that an entry was applied, as a span that links to the trace in which it was proposed: as a part of
-    /// that trace each replica would lengthen it.
+    /// Records a span for an applied entry. The span links to the proposing trace instead of
+    /// joining it, because otherwise every replica would extend that trace's duration.
     fn show(&self, traceparent: &str, begun: Instant, (at, wall_ms): (Position, u64)) {
         let cause = Trace::read(traceparent);
         let span = cause.and_then(|cause| self.tracer.applied(cause, begun, wall_ms));
@@ -268,11 +274,12 @@ impl Machine for CellReplica {
     fn apply(&mut self, at: Position, payload: &[u8]) -> Reply {
         let (mut entry, traceparent) = match wire::cell::decode_traced(payload) {
             Ok(decoded) => decoded,
-            // A newer or damaged entry: this replica must not go on (design, rule 2).
+            // The entry is corrupt or from a newer version, so this replica must halt (design rule
+            // 2).
             Err(error) => halt(unreadable(&format!("log entry {}", at.index), &error)),
         };
         if let Err(too_new) = self.shared.cell.read().check_version(&entry.command) {
-            let reason = format!("log entry {} must not be here: {too_new}", at.index);
+            let reason = format!("log entry {} is invalid: {too_new}", at.index);
             halt(MustStop {
                 reason,
                 cure: Cure::Skip,
@@ -359,8 +366,8 @@ impl Machine for CellReplica {
     fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
         let cell = match wire::snapshot::decode_cell(&chunks) {
             Ok(cell) => cell,
-            // The log and the vote must go on, which a refused snapshot would end: the replica is
-            // halted at the flush that follows.
+            // Rejecting the snapshot would stop log replication and voting, which must continue.
+            // The replica halts at the next flush instead.
             Err(error) if error.is_newer() => {
                 self.too_old = Some(unreadable("the snapshot", &error));
                 return Ok(());
@@ -375,7 +382,8 @@ impl Machine for CellReplica {
     }
 }
 
-/// Why a replica cannot go on with what this program cannot read, and what to do about it.
+/// Builds the halt reason and remedy for data that this binary cannot decode. `what` names the data
+/// in the message.
 pub fn unreadable(what: &str, error: &wire::WireError) -> MustStop {
     if !error.is_newer() {
         return MustStop {
@@ -386,19 +394,20 @@ pub fn unreadable(what: &str, error: &wire::WireError) -> MustStop {
     MustStop {
         cure: Cure::Upgrade,
         reason: format!(
-            "{what} was written by a newer program: {error}; install the program that the other \
-             nodes run and start this node again, its data is whole"
+            "{what} was written by a newer version: {error}; install the program version that \
+             the other nodes run and restart this node (its data is intact)"
         ),
     }
 }
 
-/// Ends this replica; its group takes what it unwinds with, and goes on with log and vote.
+/// Halts this replica by unwinding. The Raft group catches the payload and continues to replicate
+/// the log and vote.
 fn halt(stop: MustStop) -> ! {
     std::panic::resume_unwind(Box::new(stop))
 }
 
 impl CellReplica {
-    /// Goes on from a state that this replica has not made itself.
+    /// Replaces the state with a restored or empty one.
     fn take_over(&mut self, cell: Cell) {
         self.too_old = None;
         self.last = cell.applied().0;
@@ -409,29 +418,29 @@ impl CellReplica {
         self.shared.applied.send_replace(self.last);
     }
 
-    /// Compares what a majority had with what this replica has, as far as it remembers: one that
-    /// differs serves nothing any more, the leader first of all.
+    /// Compares a checkpoint with the local hashes that are still available, and halts the replica
+    /// if they differ. A diverged replica must not serve, especially as the leader.
     fn compare(&self, theirs: &Mark) {
         let log = self.log.as_ref();
         let log = log.and_then(|log| log.chain(theirs.index.0)).map(Digest);
         let machine = self.shared.marks.lock().at(theirs.index);
         if let Some(ours) = log.filter(|ours| *ours != theirs.log) {
-            halt(differs("the log chain c", theirs.index, ours, theirs.log));
+            halt(differs("the log hash", theirs.index, ours, theirs.log));
         }
         if let Some(ours) = machine.filter(|ours| *ours != theirs.machine) {
-            let what = "the machine chain h";
+            let what = "the state machine hash";
             halt(differs(what, theirs.index, ours, theirs.machine));
         }
     }
 }
 
-/// What a replica says that is not what the majority is.
+/// Builds the halt reason for a replica whose hash differs from the majority's.
 fn differs(what: &str, index: LogIndex, ours: Digest, theirs: Digest) -> MustStop {
     MustStop {
         cure: Cure::Replace,
         reason: format!(
-            "at log index {index} {what} of this replica is {ours}, and that of a majority is {theirs}: \
-             its data is not the cell's, and it serves nothing any more. {}",
+            "at log index {index}, {what} of this replica is {ours}, but the majority has \
+             {theirs}: the replica has diverged and no longer serves requests. {}",
             Cure::HOW_TO_REPLACE
         ),
     }

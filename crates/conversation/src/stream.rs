@@ -1,7 +1,8 @@
-//! What a stream of a customer or an agent gets from the leader.
-//! Promise: items of an attachment come in order, without gap or repeat, after its backlog;
-//! a reader that falls behind is ended with a reason, never buffered without bound.
-//! Not here: the wire form (`api`).
+//! The event streams that the leader provides to customers and agents.
+//!
+//! A conversation stream delivers its backlog and then live items in order, without gaps or
+//! duplicates. Buffers are bounded: a stream whose reader falls behind is ended with a reason. The
+//! `api` crate converts events to their wire format.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,25 +16,26 @@ use crate::actor::ToActor;
 use crate::error::ActError;
 use crate::hub::{ActorRef, Hub};
 
-/// Events that wait for one customer's stream: a burst of one conversation. 24 bytes each.
+/// Buffer size of a conversation stream, in events of 24 bytes. It holds a burst from one
+/// conversation.
 pub(crate) const ATTACH_EVENTS_MAX: usize = 256;
-/// Events that wait for one agent's stream: ten conversations in a burst.
+/// Buffer size of an agent stream, in events. It holds a burst from ten conversations.
 pub(crate) const DESK_EVENTS_MAX: usize = 1_024;
 
-/// Why a stream ends.
+/// The reason that a stream ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndReason {
-    /// This node no longer leads the cell.
+    /// This node is no longer the cell's leader.
     NotLeader,
-    /// No quorum has answered for too long.
+    /// The leader has been without a quorum for too long.
     QuorumLost,
-    /// The reader fell behind; it resumes from its cursor.
+    /// The reader fell behind. It can resume from its cursor.
     SlowConsumer,
-    /// The conversation's actor failed; the stream resumes from its cursor.
+    /// The conversation's actor failed. The reader can resume from its cursor.
     Failed,
 }
 
-/// Who types or has read.
+/// The sender of a typing or read indicator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MarkFrom {
     /// The customer.
@@ -42,58 +44,60 @@ pub enum MarkFrom {
     Agent(AgentId),
 }
 
-/// What happens in an attached conversation.
+/// An event on a conversation stream.
 #[derive(Debug, Clone)]
 pub enum AttachEvent {
-    /// The next item of the transcript.
+    /// The next transcript item.
     Item(Arc<Item>),
-    /// Somebody types or has read.
+    /// A typing or read indicator.
     Marker {
-        /// Who.
+        /// The participant who sent the indicator.
         from: MarkFrom,
-        /// Typing goes on.
+        /// True while the participant is typing.
         typing: bool,
-        /// Read up to here; 0 says nothing.
+        /// The sequence number up to which the participant has read, or 0 if not reported.
         read: Sequence,
     },
-    /// State, owner or place in line changed: read the summary again.
+    /// The conversation's phase, owner or queue position changed, so the summary must be reloaded.
     Changed,
-    /// Nothing is confirmed until further notice.
+    /// The leader has no quorum, so nothing can be committed until `Resumed` is sent.
     Interrupted {
-        /// Milliseconds since the last confirmation.
+        /// Milliseconds since a quorum last confirmed the leader.
         since_ms: u64,
     },
-    /// Confirmations have come back.
+    /// The leader has a quorum again.
     Resumed,
 }
 
-/// A stream attached to a conversation. Dropping it detaches the customer.
+/// A stream attached to a conversation. Dropping it detaches the stream.
 pub struct Attachment {
-    /// Items after the cursor, up to the moment of attaching.
+    /// The items after the cursor that existed when the stream was attached.
     pub backlog: Vec<Arc<Item>>,
-    /// What follows. When it closes, [`Attachment::why`] tells the reason.
+    /// The live events that follow the backlog. When the channel closes, [`Attachment::why`]
+    /// returns the reason.
     pub events: mailbox::Receiver<AttachEvent>,
-    /// The conversation itself where it has left the state: nothing follows the backlog.
+    /// The conversation's record if it is archived, in which case no events follow the backlog.
     pub left: Option<Arc<Conversation>>,
     pub(crate) held: Held,
     pub(crate) why: Arc<OnceLock<EndReason>>,
 }
 
-/// What keeps a stream attached.
+/// Keeps a conversation stream open.
 pub(crate) enum Held {
-    /// The actor of the conversation.
+    /// The stream is registered with the conversation's actor.
     ByActor(Leave),
-    /// Nothing follows: the stream is open for as long as its reader wants.
+    /// The conversation is archived. The stream has no events and stays open until the reader drops
+    /// it.
     Open {
         _sender: mailbox::Sender<AttachEvent>,
     },
 }
 
 impl Attachment {
-    /// A stream of a conversation that has left the state.
+    /// Creates a stream for an archived conversation.
     ///
     /// # Errors
-    /// A cursor ahead of the transcript is refused.
+    /// Returns a refusal if the cursor is beyond the end of the transcript.
     pub(crate) fn of_left(left: Arc<Conversation>, cursor: Sequence) -> Result<Self, ActError> {
         left.check_cursor(cursor)?;
         let (sender, events) = mailbox::bounded("attached", 1);
@@ -106,12 +110,13 @@ impl Attachment {
         })
     }
 
-    /// Why the events ended.
+    /// Returns the reason that the event channel closed.
     pub fn why(&self) -> EndReason {
         self.why.get().copied().unwrap_or(EndReason::Failed)
     }
 
-    /// From now on, however it is detached: with `our_fault` the customer's lease gets the longer grace.
+    /// Sets whether a later detach is attributed to a fault on our side. If so, the customer gets a
+    /// longer grace period to reconnect.
     pub fn blame(&mut self, our_fault: bool) {
         if let Held::ByActor(leave) = &mut self.held {
             leave.our_fault = our_fault;
@@ -119,7 +124,7 @@ impl Attachment {
     }
 }
 
-/// Tells the actor that a stream has gone, however it goes.
+/// A guard that notifies the actor when a stream is dropped.
 pub(crate) struct Leave {
     pub(crate) actor: ActorRef,
     pub(crate) key: u64,
@@ -128,7 +133,8 @@ pub(crate) struct Leave {
 
 impl Drop for Leave {
     fn drop(&mut self) {
-        // A full mailbox is no loss: the actor sweeps closed streams.
+        // It is safe to drop the message if the mailbox is full, because the actor periodically
+        // removes closed streams.
         let _ = self.actor.mailbox.try_send(ToActor::Leave {
             key: self.key,
             our_fault: self.our_fault,
@@ -136,34 +142,34 @@ impl Drop for Leave {
     }
 }
 
-/// What happens at an agent's desk.
+/// An event on an agent stream.
 #[derive(Debug, Clone)]
 pub enum DeskEvent {
-    /// An event of the machine that concerns this agent.
+    /// A state machine event that affects this agent.
     Event(Arc<Event>),
-    /// Somebody types or has read in a conversation of the agent.
+    /// A typing or read indicator in one of the agent's conversations.
     Marker {
-        /// The conversation.
+        /// The conversation that the indicator belongs to.
         conversation: ConversationId,
-        /// Who.
+        /// The participant who sent the indicator.
         from: MarkFrom,
-        /// Typing goes on.
+        /// True while the participant is typing.
         typing: bool,
-        /// Read up to here; 0 says nothing.
+        /// The sequence number up to which the participant has read, or 0 if not reported.
         read: Sequence,
     },
-    /// Nothing is confirmed until further notice.
+    /// The leader has no quorum, so nothing can be committed until `Resumed` is sent.
     Interrupted {
-        /// Milliseconds since the last confirmation.
+        /// Milliseconds since a quorum last confirmed the leader.
         since_ms: u64,
     },
-    /// Confirmations have come back.
+    /// The leader has a quorum again.
     Resumed,
 }
 
-/// A stream of an agent's device.
+/// The event stream for one of an agent's devices.
 pub struct Desk {
-    /// What happens. When it closes, [`Desk::why`] tells the reason.
+    /// The agent's events. When the channel closes, [`Desk::why`] returns the reason.
     pub events: mailbox::Receiver<DeskEvent>,
     pub(crate) why: Arc<OnceLock<EndReason>>,
     pub(crate) hub: Arc<Hub>,
@@ -172,7 +178,7 @@ pub struct Desk {
 }
 
 impl Desk {
-    /// Why the events ended.
+    /// Returns the reason that the event channel closed.
     pub fn why(&self) -> EndReason {
         self.why.get().copied().unwrap_or(EndReason::Failed)
     }
@@ -184,14 +190,15 @@ impl Drop for Desk {
     }
 }
 
-/// The leader's end of a stream.
+/// The sending half of a stream, held by the leader.
 pub(crate) struct Outlet<E> {
     pub(crate) sender: mailbox::Sender<E>,
     pub(crate) why: Arc<OnceLock<EndReason>>,
 }
 
 impl<E> Outlet<E> {
-    /// Passes an event on; false when the reader is gone or fell behind and must be dropped.
+    /// Sends an event without blocking. Returns false if the reader has disconnected or fallen
+    /// behind, in which case the caller must drop the sink.
     pub(crate) fn give(&self, event: E) -> bool {
         match self.sender.try_send(event) {
             Ok(()) => true,
@@ -203,7 +210,7 @@ impl<E> Outlet<E> {
         }
     }
 
-    /// Notes why the stream ends; dropping the outlet then ends it.
+    /// Records the reason for ending the stream. The stream ends when the sink is dropped.
     pub(crate) fn end(&self, why: EndReason) {
         let _ = self.why.set(why);
     }

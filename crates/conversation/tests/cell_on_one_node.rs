@@ -1,10 +1,10 @@
-//! The cell on its leader, over a group of one that commits at once.
-//! Promise: what streams, acts and the leader's duties owe their callers.
-//! Not here: consensus (`raft`), rules of the business (`domain`).
+//! Tests streams, actions and leader tasks against a single-node group that commits immediately.
+//!
+//! Consensus is tested in `raft`, and business rules are tested in `acd`.
 
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod floor;
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod group;
 
 use std::time::Duration;
@@ -33,7 +33,7 @@ async fn next_text(attachment: &mut conversation::Attachment) -> (u64, String) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_gets_its_backlog_and_then_every_item_once() {
+async fn stream_gets_backlog_then_each_item_once() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     floor
@@ -49,7 +49,7 @@ async fn a_stream_gets_its_backlog_and_then_every_item_once() {
     let before = attachment
         .backlog
         .last()
-        .expect("the message is there")
+        .expect("the backlog contains the message")
         .sequence
         .0;
     floor
@@ -73,7 +73,7 @@ async fn a_stream_gets_its_backlog_and_then_every_item_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cursor_from_the_future_and_an_unknown_conversation_are_refused() {
+async fn future_cursor_and_unknown_conversation_are_refused() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let ahead = floor
@@ -115,7 +115,7 @@ async fn a_cursor_from_the_future_and_an_unknown_conversation_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_falls_behind_is_ended_with_a_reason_and_resumes_from_its_cursor() {
+async fn slow_consumer_is_disconnected_and_resumes_from_cursor() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let mut slow = floor
@@ -134,7 +134,7 @@ async fn a_reader_that_falls_behind_is_ended_with_a_reason_and_resumes_from_its_
     let mut last = slow.backlog.last().map_or(0, |item| item.sequence.0);
     while let Some(event) = slow.events.recv().await {
         if let AttachEvent::Item(item) = event {
-            assert_eq!(item.sequence.0, last + 1, "a gap before the end");
+            assert_eq!(item.sequence.0, last + 1, "gap in the sequence before the stream ended");
             last = item.sequence.0;
         }
     }
@@ -150,7 +150,7 @@ async fn a_reader_that_falls_behind_is_ended_with_a_reason_and_resumes_from_its_
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_leadership_ends_streams_and_answers_acts_for_certain() {
+async fn leadership_loss_ends_streams_and_rejects_actions() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let mut attachment = floor
@@ -173,7 +173,7 @@ async fn lost_leadership_ends_streams_and_answers_acts_for_certain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_actor_is_passivated_and_comes_back_for_the_next_command() {
+async fn idle_actor_is_passivated_and_restarted_on_demand() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     floor
@@ -193,7 +193,7 @@ async fn an_idle_actor_is_passivated_and_comes_back_for_the_next_command() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_actor_of_a_conversation_that_is_over_rests_when_its_customers_limit_has_passed() {
+async fn ended_conversation_actor_is_passivated_after_rate_limit_window() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let close = Command::Close(Close {
@@ -205,13 +205,13 @@ async fn the_actor_of_a_conversation_that_is_over_rests_when_its_customers_limit
     });
     floor.cell.act(close).await.expect("closed");
     tokio::time::sleep(Duration::from_secs(9)).await;
-    assert_eq!(floor.cell.view().actors(), 1, "the limit's window is open");
+    assert_eq!(floor.cell.view().actors(), 1, "the rate limit window has not elapsed");
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(floor.cell.view().actors(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_actor_of_a_conversation_that_ended_before_its_customer_left_rests_too() {
+async fn actor_is_passivated_when_conversation_ends_before_detach() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let attached = floor.cell.attach(conversation, Sequence(0), true, EDGE);
@@ -230,7 +230,7 @@ async fn the_actor_of_a_conversation_that_ended_before_its_customer_left_rests_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_who_floods_is_refused_before_anything_is_proposed() {
+async fn rate_limited_customer_is_refused_before_proposing() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     for n in 0..16 {
@@ -258,7 +258,7 @@ async fn a_customer_who_floods_is_refused_before_anything_is_proposed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offer_reaches_the_agent_s_desk_and_expires_by_the_leader_s_tick() {
+async fn offer_reaches_agent_stream_and_expires_on_tick() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let agent = floor.eligible(conversation);
@@ -271,7 +271,7 @@ async fn an_offer_reaches_the_agent_s_desk_and_expires_by_the_leader_s_tick() {
     let mut desk = floor
         .cell
         .desk(&agent, session, EDGE)
-        .expect("the session is in force");
+        .expect("the session is current");
     let offer = floor
         .cell
         .view()
@@ -287,7 +287,7 @@ async fn an_offer_reaches_the_agent_s_desk_and_expires_by_the_leader_s_tick() {
         floor
             .cell
             .heartbeat(&agent, session, EDGE)
-            .expect("in force");
+            .expect("the session is current");
     }
     let ended = async {
         loop {
@@ -303,7 +303,7 @@ async fn an_offer_reaches_the_agent_s_desk_and_expires_by_the_leader_s_tick() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_accept_moves_the_conversation_to_the_agent_s_desk() {
+async fn accepted_conversation_events_reach_agent_stream() {
     let floor = Floor::new().await;
     let first = floor.open("anna").await;
     let agent = floor.eligible(first);
@@ -311,7 +311,7 @@ async fn an_accept_moves_the_conversation_to_the_agent_s_desk() {
     let mut desk = floor
         .cell
         .desk(&agent, session, EDGE)
-        .expect("the session is in force");
+        .expect("the session is current");
     let second = floor.open("bert").await;
     let offer: OfferMade = loop {
         if let Some(DeskEvent::Event(event)) = desk.events.recv().await
@@ -348,7 +348,7 @@ async fn an_accept_moves_the_conversation_to_the_agent_s_desk() {
     floor
         .cell
         .mark(second, MarkFrom::Customer, true, Sequence(0))
-        .expect("passed on");
+        .expect("the indicator is relayed");
     let marked = loop {
         if let Some(DeskEvent::Marker {
             conversation,
@@ -363,7 +363,7 @@ async fn an_accept_moves_the_conversation_to_the_agent_s_desk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_agent_becomes_suspect_and_a_word_makes_alive_again() {
+async fn silent_agent_becomes_suspect_and_heartbeat_restores_lease() {
     use domain::cell::command::LeaseState;
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
@@ -378,7 +378,7 @@ async fn a_silent_agent_becomes_suspect_and_a_word_makes_alive_again() {
     floor
         .cell
         .heartbeat(&agent, session, EDGE)
-        .expect("in force");
+        .expect("the session is current");
     tokio::time::sleep(Duration::from_millis(14_000)).await;
     assert_eq!(lease(&floor), Some(LeaseState::Alive));
     floor
@@ -387,7 +387,7 @@ async fn a_silent_agent_becomes_suspect_and_a_word_makes_alive_again() {
     floor
         .cell
         .heartbeat(&agent, session, EDGE)
-        .expect("in force");
+        .expect("the session is current");
     floor
         .until(|floor| lease(floor) == Some(LeaseState::Alive))
         .await;
@@ -399,7 +399,7 @@ async fn a_silent_agent_becomes_suspect_and_a_word_makes_alive_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lapsed_quorum_is_told_at_once_and_ends_streams_after_an_election_time_out() {
+async fn quorum_loss_interrupts_streams_then_ends_them_after_election_timeout() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let mut attachment = floor
@@ -412,10 +412,10 @@ async fn a_lapsed_quorum_is_told_at_once_and_ends_streams_after_an_election_time
         match attachment.events.recv().await {
             Some(AttachEvent::Interrupted { since_ms }) => break since_ms,
             Some(_) => continue,
-            None => panic!("ended before it was told"),
+            None => panic!("the stream ended before the interruption was reported"),
         }
     };
-    assert!(told < 300, "told after {told} ms");
+    assert!(told < 300, "interruption reported after {told} ms");
     let mut late = floor
         .cell
         .attach(conversation, Sequence(0), true, EDGE)
@@ -426,7 +426,7 @@ async fn a_lapsed_quorum_is_told_at_once_and_ends_streams_after_an_election_time
             late.events.recv().await,
             Some(AttachEvent::Interrupted { .. })
         ),
-        "a stream that comes later is told as well"
+        "a stream that attaches later is also notified"
     );
     while attachment.events.recv().await.is_some() {}
     assert_eq!(attachment.why(), EndReason::QuorumLost);
@@ -439,7 +439,7 @@ async fn a_lapsed_quorum_is_told_at_once_and_ends_streams_after_an_election_time
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_that_waits_for_all_its_proposals_is_told_of_a_lapsed_quorum_as_soon() {
+async fn actor_at_proposal_limit_still_sees_quorum_loss() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let mut attachment = floor
@@ -456,7 +456,7 @@ async fn a_conversation_that_waits_for_all_its_proposals_is_told_of_a_lapsed_quo
             our_fault: false,
         })
     };
-    // More than a conversation proposes at a time: its actor takes nothing more from its mailbox.
+    // Exceed the limit on in-flight proposals, so that the actor stops reading its mailbox.
     let acts: Vec<_> = (0..64).map(|_| floor.cell.begin(presence())).collect();
     floor
         .until(|floor| floor.group.asked() >= before + 32)
@@ -470,11 +470,11 @@ async fn a_conversation_that_waits_for_all_its_proposals_is_told_of_a_lapsed_quo
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_restart_of_all_voters_cell_time_goes_on_at_its_usual_pace() {
+async fn cell_time_advances_normally_after_full_cluster_restart() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let before = floor.cell.view().with(|cell, _| cell.now());
-    // Another leader of a cluster that was down for an hour: the wall clock moved cell time.
+    // Simulate another leader after a one-hour outage, which advances cell time by the wall clock.
     let hour_ms = 3_600_000;
     let first = domain::cell::command::Entry {
         at: before,
@@ -515,7 +515,7 @@ async fn after_a_restart_of_all_voters_cell_time_goes_on_at_its_usual_pace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_who_drops_and_returns_at_once_is_never_counted_as_gone() {
+async fn customer_who_reconnects_immediately_stays_connected() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let first = floor
@@ -544,7 +544,8 @@ async fn a_customer_who_drops_and_returns_at_once_is_never_counted_as_gone() {
     floor.until(|floor| gone(floor) == Some(true)).await;
 }
 
-/// A stream of a customer in a conversation that is full, and the conversation in which it goes on.
+/// Fills a conversation until it continues in a successor. Returns the customer's stream on the
+/// full conversation and the successor's ID.
 async fn left_behind(floor: &Floor, customer: &str) -> (conversation::Attachment, ConversationId) {
     let full = floor.open(customer).await;
     let stream = floor.cell.attach(full, Sequence(0), false, EDGE);
@@ -560,7 +561,7 @@ async fn left_behind(floor: &Floor, customer: &str) -> (conversation::Attachment
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_drops_off_after_a_full_conversation_has_gone_on_is_gone_there_unless_attached_there() {
+async fn disconnect_from_full_conversation_applies_to_successor_unless_attached_there() {
     let floor = Floor::with_plan(|plan| plan.policy.customer_commands_max = 100).await;
     let gone = |floor: &Floor, id| {
         let view = floor.cell.view();

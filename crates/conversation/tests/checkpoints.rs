@@ -1,10 +1,11 @@
-//! Checkpoints of a cell: who writes them, and what happens to a replica that differs.
-//! Promise: a majority's value alone is logged; a replica that differs stops and says what to do.
-//! Not here: asking other nodes (`node`), the halt itself (`raft`).
+//! Tests when the leader writes checkpoints and how a diverged replica reacts.
+//!
+//! Only the majority's hashes are committed. A replica that differs halts with instructions for the
+//! operator. Querying other nodes is tested in `server`, and the halt mechanism in `raft`.
 
 #[expect(
     dead_code,
-    reason = "leadership and quorum stand still in these claims"
+    reason = "these tests never change leadership or the quorum"
 )]
 mod group;
 
@@ -42,7 +43,7 @@ impl Faults for NoFault {
     }
 }
 
-/// Every node's program is the newest.
+/// A registry in which every node supports the newest version.
 struct Newest;
 
 impl Registry for Newest {
@@ -55,7 +56,7 @@ impl Registry for Newest {
     }
 }
 
-/// Three voters that have what this replica has, but for those that are set by hand.
+/// Three voters that report the local replica's hashes unless a test overrides them.
 struct Three {
     view: View,
     odd: Mutex<BTreeMap<u64, Seen>>,
@@ -69,7 +70,7 @@ impl Voters for Three {
     }
 }
 
-/// The chain of every made-up log.
+/// Provides fake log hashes.
 struct Made;
 
 impl LogChain for Made {
@@ -87,7 +88,7 @@ struct Running {
 }
 
 impl Running {
-    /// A leader of three voters.
+    /// Starts the leader of a group with three voters.
     async fn new() -> Self {
         let (mut replica, view) = conversation::replica(CELL);
         replica.follow(Arc::new(Made));
@@ -139,7 +140,7 @@ fn differs(with: u8) -> Seen {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_logs_a_checkpoint_after_a_minute_with_work_and_none_while_nothing_is_asked() {
+async fn checkpoint_is_written_after_an_active_minute_but_not_while_idle() {
     let running = Running::new().await;
     running.wait(59).await;
     assert_eq!(running.last(), None);
@@ -148,15 +149,15 @@ async fn a_leader_logs_a_checkpoint_after_a_minute_with_work_and_none_while_noth
     assert_eq!(first.mark.log, Digest(chain_at(first.mark.index.0)));
     let settled = running.group.proposed();
     running.wait(3_600).await;
-    assert_eq!(running.group.proposed(), settled, "nothing was asked");
+    assert_eq!(running.group.proposed(), settled, "an idle cell writes nothing");
     running.cell.act(Command::MatchMore).await.unwrap();
     running.wait(1).await;
-    let second = running.last().expect("it had one");
+    let second = running.last().expect("a checkpoint exists");
     assert_eq!(second.mark.index, LogIndex(settled + 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_odd_voter_of_three_changes_nothing_and_two_keep_everything_from_being_logged() {
+async fn checkpoint_tolerates_one_dissenting_voter_but_not_two() {
     let running = Running::new().await;
     running.voters.odd.lock().insert(2, differs(9));
     running.wait(61).await;
@@ -165,11 +166,11 @@ async fn one_odd_voter_of_three_changes_nothing_and_two_keep_everything_from_bei
     running.cell.act(Command::MatchMore).await.unwrap();
     let before = running.group.proposed();
     running.wait(120).await;
-    assert_eq!(running.last(), Some(first), "one of three is no majority");
+    assert_eq!(running.last(), Some(first), "one of three is not a majority");
     assert_eq!(running.group.proposed(), before, "nothing was appended");
-    let alarm = running.cell.view().alarm().expect("a person should look");
-    assert!(alarm.contains("node 2 has log 0909"), "{alarm}");
-    assert!(alarm.contains("node 3 did not say"), "{alarm}");
+    let alarm = running.cell.view().alarm().expect("an alarm is raised");
+    assert!(alarm.contains("node 2 has log hash 0909"), "{alarm}");
+    assert!(alarm.contains("node 3 reported no hashes"), "{alarm}");
     running.voters.odd.lock().clear();
     running.wait(20).await;
     assert!(running.last().unwrap().mark.index > first.mark.index);
@@ -184,7 +185,7 @@ fn entry(command: Command) -> Vec<u8> {
     })
 }
 
-/// A replica that has applied two entries.
+/// Returns a replica that has applied two entries, its view and its hashes.
 fn replica() -> (CellReplica, View, Mark) {
     let (mut replica, view) = conversation::replica(CELL);
     replica.follow(Arc::new(Made));
@@ -195,7 +196,7 @@ fn replica() -> (CellReplica, View, Mark) {
     }
     replica.flush();
     let Seen::Mark { log, machine } = view.seen(LogIndex(2), Some(chain_at(2))) else {
-        panic!("it has applied so far");
+        panic!("the replica should have applied index 2");
     };
     let index = LogIndex(2);
     let mark = Mark {
@@ -206,34 +207,34 @@ fn replica() -> (CellReplica, View, Mark) {
     (replica, view, mark)
 }
 
-/// Applies a checkpoint at index 3; why that stops the replica, if it does.
+/// Applies a checkpoint at index 3 and returns the halt reason if the replica halts.
 fn checked(replica: &mut CellReplica, mark: Mark) -> Option<MustStop> {
     let at = Position { index: 3, term: 1 };
     let checkpoint = entry(Command::Checkpoint(mark));
     let panic = catch_unwind(AssertUnwindSafe(|| replica.apply(at, &checkpoint))).err()?;
-    Some(*panic.downcast::<MustStop>().expect("a sentence"))
+    Some(*panic.downcast::<MustStop>().expect("the panic payload is a halt reason"))
 }
 
 #[test]
-fn a_replica_that_has_what_the_majority_had_goes_on_and_keeps_the_checkpoint() {
+fn matching_replica_records_checkpoint() {
     let (mut replica, view, mark) = replica();
     assert!(checked(&mut replica, mark).is_none());
     replica.flush();
-    let (kept, _) = view.checkpoint().expect("it is noted");
+    let (kept, _) = view.checkpoint().expect("the checkpoint is recorded");
     assert_eq!((kept.mark, kept.logged), (mark, LogIndex(3)));
 }
 
 #[test]
-fn a_replica_that_differs_stops_and_says_where_in_what_and_what_to_do() {
+fn diverged_replica_halts_with_index_hash_and_remedy() {
     let other = Digest([5; 16]);
-    for (chain, odd) in [("log chain c", true), ("machine chain h", false)] {
+    for (chain, odd) in [("log hash", true), ("state machine hash", false)] {
         let (mut replica, _view, mut mark) = replica();
         if odd {
             mark.log = other;
         } else {
             mark.machine = other;
         }
-        let stop = checked(&mut replica, mark).expect("it differs");
+        let stop = checked(&mut replica, mark).expect("the replica halts");
         assert_eq!(stop.cure, Cure::Replace);
         let reason = stop.reason;
         for part in [
@@ -249,7 +250,7 @@ fn a_replica_that_differs_stops_and_says_where_in_what_and_what_to_do() {
 }
 
 #[test]
-fn what_a_replica_does_not_remember_is_not_compared() {
+fn hash_that_is_no_longer_kept_is_not_compared() {
     let (mut replica, _view, mark) = replica();
     let unknown = Mark {
         index: LogIndex(1_000),
@@ -261,7 +262,7 @@ fn what_a_replica_does_not_remember_is_not_compared() {
 }
 
 #[test]
-fn a_replica_from_a_snapshot_compares_from_there_on() {
+fn restored_replica_verifies_checkpoint_at_snapshot_index() {
     let (mut replica, _view, mark) = replica();
     let mut frozen = replica.freeze();
     let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk())

@@ -1,10 +1,12 @@
-//! What we caused never counts against anyone: an edge that the leader cannot reach, a site that is not well.
-//! Promise: one rule, one claim, at the leader of a cell.
-//! Not here: when an edge counts as lost (`node`), what an entry does (`domain`).
+//! Tests that agents and customers are not penalized for our outages, such as an unreachable edge
+//! or a degraded site.
+//!
+//! Each test covers one rule at the cell's leader. Detecting unreachable edges is tested in
+//! `server`, and the effects of entries in `acd`.
 
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod floor;
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod group;
 
 use std::time::Duration;
@@ -26,21 +28,21 @@ fn open_offer(floor: &Floor, id: ConversationId) -> Option<OfferId> {
         })
 }
 
-/// Missed offers that count against an agent, over all channels.
+/// Returns the number of missed offers counted against an agent across all channels.
 fn misses(floor: &Floor, agent: &AgentId) -> u32 {
     let view = floor.cell.view();
     view.with(|cell, _| {
-        let agent = cell.state().agent(agent).expect("it is logged in");
+        let agent = cell.state().agent(agent).expect("the agent is signed in");
         agent.channels.iter().map(|pause| pause.misses).sum()
     })
 }
 
 fn lease(floor: &Floor, agent: &AgentId) -> LeaseState {
     let view = floor.cell.view();
-    view.with(|cell, _| cell.state().agent(agent).expect("it is logged in").lease)
+    view.with(|cell, _| cell.state().agent(agent).expect("the agent is signed in").lease)
 }
 
-/// An offer to an agent who was last heard through `edge`.
+/// Creates an offer to an agent whose last heartbeat came through `edge`.
 async fn offered(floor: &Floor, edge: NodeId) -> (AgentId, ConversationId) {
     let conversation = floor.open("anna").await;
     let agent = floor.eligible(conversation);
@@ -48,29 +50,29 @@ async fn offered(floor: &Floor, edge: NodeId) -> (AgentId, ConversationId) {
     floor
         .cell
         .heartbeat(&agent, session, edge)
-        .expect("in force");
+        .expect("the session is current");
     floor
         .until(|floor| open_offer(floor, conversation).is_some())
         .await;
     (agent, conversation)
 }
 
-/// Lets an offer of 20 s lapse while the agent's client speaks through `EDGE`. Shortly before, `fault` is done, which knows the
-/// agent's site.
+/// Lets a 20 s offer expire while the agent sends heartbeats through `EDGE`, and returns the
+/// agent's missed offers. Calls `fault` with the agent's site shortly before the expiry.
 async fn misses_after(fault: impl FnOnce(&Lost, SiteId)) -> u32 {
     let floor = Floor::new().await;
     let (agent, conversation) = offered(&floor, EDGE).await;
     let (session, site) = floor.cell.view().with(|cell, _| {
-        let found = cell.state().agent(&agent).expect("it is known");
-        (found.session.expect("logged in"), found.site.clone())
+        let found = cell.state().agent(&agent).expect("the agent exists");
+        (found.session.expect("the agent is signed in"), found.site.clone())
     });
-    // Heard so late that the lease does not take the offer back before it lapses.
+    // Send heartbeats late enough that the lease does not revoke the offer before it expires.
     for wait_s in [14, 4] {
         tokio::time::sleep(Duration::from_secs(wait_s)).await;
         floor
             .cell
             .heartbeat(&agent, session, EDGE)
-            .expect("in force");
+            .expect("the session is current");
     }
     fault(&floor.faults, site);
     let first = open_offer(&floor, conversation);
@@ -83,31 +85,31 @@ async fn misses_after(fault: impl FnOnce(&Lost, SiteId)) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offer_that_lapses_behind_a_lost_edge_was_not_missed() {
+async fn offer_expiring_behind_unreachable_edge_is_not_missed() {
     assert_eq!(misses_after(|lost, _| lost.cut(EDGE)).await, 0);
     assert_eq!(
         misses_after(|lost, _| lost.cut(OTHER)).await,
         1,
-        "another edge is no excuse"
+        "an outage of another edge does not excuse the miss"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offer_that_lapses_at_a_degraded_site_was_not_missed() {
+async fn offer_expiring_at_degraded_site_is_not_missed() {
     assert_eq!(misses_after(Lost::degrade).await, 0);
     let elsewhere = SiteId::new("syd").expect("well formed");
     assert_eq!(
         misses_after(|lost, _| lost.degrade(elsewhere)).await,
         1,
-        "another site is no excuse"
+        "an outage of another site does not excuse the miss"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_behind_a_lost_edge_gets_no_offers_soon_and_one_behind_another_does() {
+async fn only_agent_behind_unreachable_edge_becomes_suspect_early() {
     for (cut, expected) in [(EDGE, LeaseState::Suspect), (OTHER, LeaseState::Alive)] {
         let floor = Floor::new().await;
-        // A leader calls nobody silent before three heartbeats.
+        // A new leader waits three heartbeat intervals before it marks an agent as suspect.
         tokio::time::sleep(Duration::from_secs(15)).await;
         let (agent, _) = offered(&floor, EDGE).await;
         floor.faults.cut(cut);
@@ -117,16 +119,16 @@ async fn an_agent_behind_a_lost_edge_gets_no_offers_soon_and_one_behind_another_
     }
 }
 
-/// Makes an agent who is heard through `EDGE` the owner of an offered conversation.
+/// Has an agent who is connected through `EDGE` accept an offered conversation.
 async fn owned(floor: &Floor) -> (AgentId, ConversationId) {
     let (agent, conversation) = offered(floor, EDGE).await;
     let view = floor.cell.view();
     let (session, owner_epoch) = view.with(|cell, _| {
         let session = cell.state().agent(&agent).and_then(|found| found.session);
-        let found = cell.conversation(conversation).expect("it is open");
-        (session.expect("logged in"), found.owner_epoch)
+        let found = cell.conversation(conversation).expect("the conversation is open");
+        (session.expect("the agent is signed in"), found.owner_epoch)
     });
-    let offer = open_offer(floor, conversation).expect("it is offered");
+    let offer = open_offer(floor, conversation).expect("the conversation is offered");
     let accept = Command::Accept(Accept {
         request_id: floor.request(),
         offer: OfferRef {
@@ -138,14 +140,14 @@ async fn owned(floor: &Floor) -> (AgentId, ConversationId) {
     });
     floor.cell.act(accept).await.expect("accepted");
     let heard = floor.cell.heartbeat(&agent, session, EDGE);
-    heard.expect("in force");
+    heard.expect("the session is current");
     (agent, conversation)
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_behind_a_lost_edge_keeps_its_work_for_15_seconds_and_no_longer() {
+async fn agent_behind_unreachable_edge_keeps_work_for_15_seconds() {
     let floor = Floor::new().await;
-    // A leader calls nobody silent before three heartbeats.
+    // A new leader waits three heartbeat intervals before it marks an agent as suspect.
     tokio::time::sleep(Duration::from_secs(15)).await;
     let (agent, conversation) = owned(&floor).await;
     floor.faults.cut(EDGE);
@@ -167,7 +169,7 @@ async fn an_agent_behind_a_lost_edge_keeps_its_work_for_15_seconds_and_no_longer
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_who_goes_with_a_lost_edge_gets_the_longer_grace() {
+async fn customer_behind_unreachable_edge_gets_longer_grace_period() {
     for (cut, our_fault) in [(EDGE, true), (OTHER, false)] {
         let floor = Floor::new().await;
         let conversation = floor.open("anna").await;
@@ -202,7 +204,7 @@ fn gone_since(floor: &Floor, id: ConversationId) -> Option<CellTime> {
     view.with(|cell, _| Some(cell.conversation(id)?.gone?.at))
 }
 
-/// No quorum for so many seconds, and then again one.
+/// Removes the quorum for `seconds`, then restores it.
 async fn without_a_quorum(floor: &Floor, seconds: u64) {
     floor.group.quorum(false);
     floor.until(|floor| !floor.cell.serves()).await;
@@ -212,9 +214,10 @@ async fn without_a_quorum(floor: &Floor, seconds: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quorum_that_was_away_for_a_minute_and_is_back_counts_against_nobody() {
+async fn quorum_outage_does_not_penalize_agents_or_customers() {
     let floor = Floor::new().await;
-    // Somebody who went before: 100 of 120 s are over when the quorum goes.
+    // This customer disconnects first. When the quorum is lost, 100 s of the 120 s grace period
+    // have passed.
     let left = floor.open("bert").await;
     drop(floor.cell.attach(left, Sequence(0), false, EDGE).await);
     floor.until(|floor| gone_since(floor, left).is_some()).await;
@@ -227,7 +230,7 @@ async fn a_quorum_that_was_away_for_a_minute_and_is_back_counts_against_nobody()
     assert_eq!(
         started.len(),
         2,
-        "the barrier of the term and of the return"
+        "one barrier for the term and one for the restored quorum"
     );
     assert!(
         lapse_ms.is_some_and(|ms| (90_000..92_000).contains(&ms)),
@@ -242,14 +245,14 @@ async fn a_quorum_that_was_away_for_a_minute_and_is_back_counts_against_nobody()
     assert_eq!(misses(&floor, &agent), 0);
     tokio::time::sleep(Duration::from_secs(6)).await;
     let silent = lease(&floor, &agent);
-    assert_eq!(silent, LeaseState::Suspect, "silent since the return only");
+    assert_eq!(silent, LeaseState::Suspect, "silence is measured from when the quorum was restored");
     tokio::time::sleep(Duration::from_secs(94)).await;
-    assert!(!is_closed(&floor, left), "the full time again");
+    assert!(!is_closed(&floor, left), "the grace period restarts in full");
     floor.until(|floor| is_closed(floor, left)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_confirmed_quorum_time_decides_nothing() {
+async fn no_timeouts_fire_without_confirmed_quorum() {
     let floor = Floor::new().await;
     let (agent, conversation) = offered(&floor, EDGE).await;
     let attached = floor
@@ -266,13 +269,13 @@ async fn without_a_confirmed_quorum_time_decides_nothing() {
     assert_eq!(
         floor.group.asked(),
         before,
-        "no tick, no lease, no customer"
+        "no tick, lease or presence entry is proposed"
     );
     assert_eq!(lease(&floor, &agent), LeaseState::Alive);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_lost_while_the_cell_had_no_leader_has_ten_minutes() {
+async fn customer_disconnected_during_election_gets_ten_minutes() {
     let floor = Floor::new().await;
     let conversation = floor.open("anna").await;
     let attached = floor
@@ -295,16 +298,16 @@ async fn a_customer_lost_while_the_cell_had_no_leader_has_ten_minutes() {
     floor.group.lead(3);
     floor.until(|floor| floor.cell.serves()).await;
     tokio::time::sleep(Duration::from_secs(599)).await;
-    assert!(!is_closed(&floor, conversation), "ten minutes are not over");
+    assert!(!is_closed(&floor, conversation), "ten minutes have not passed");
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(
         is_closed(&floor, conversation),
-        "ten minutes and the return"
+        "ten minutes plus the reconnect grace period have passed"
     );
 }
 
-/// What a node proposes first that begins with a log of an hour ago and is elected after 10 s;
-/// `heard` says whether another leader gives it an entry before.
+/// Returns the first entry proposed by a node that starts with an hour-old log and is elected after
+/// 10 s. If `heard` is true, another leader replicates an entry to it first.
 async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
     let entry = |at: u64, wall_ms| {
         let first = LeaderStarted {
@@ -320,7 +323,7 @@ async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
     };
     let floor = Floor::before_any_leader(|group| {
         group.inject(&entry(5_000, 1_000));
-        // The vote of before: it names the leader of then.
+        // The vote from before the restart names the leader at that time.
         group.follow(4, Some(7));
     });
     tokio::time::sleep(Duration::from_secs(4)).await;
@@ -328,7 +331,7 @@ async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
         floor.group.inject(&entry(9_000, 2_000));
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
-    // Elected, but not yet proven: the leader named is this node itself.
+    // The node is elected but not yet confirmed, so it names itself as the leader.
     floor.group.follow(5, Some(1));
     tokio::time::sleep(Duration::from_millis(50)).await;
     floor.group.lead(5);
@@ -337,7 +340,7 @@ async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vote_from_before_the_restart_is_no_leader_met() {
+async fn vote_from_before_restart_is_not_leader_contact() {
     assert!(
         first_entry_after_a_restart(false)
             .await
@@ -347,12 +350,12 @@ async fn a_vote_from_before_the_restart_is_no_leader_met() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_time_without_a_leader_counts_from_the_last_sign_of_the_one_before() {
+async fn time_without_leader_is_measured_from_last_entry() {
     for (heard, expected_ms) in [(false, 10_050), (true, 6_050)] {
         let without_ms = first_entry_after_a_restart(heard).await.without_leader_ms;
         assert!(
             (expected_ms..expected_ms + 100).contains(&without_ms),
-            "{without_ms} ms, heard: {heard}"
+            "{without_ms} ms, leader contact: {heard}"
         );
     }
 }

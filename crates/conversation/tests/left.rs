@@ -1,10 +1,11 @@
-//! Acts on conversations that have left, or were never there, cost a bounded amount at once.
-//! Promise: what the archive is asked at one moment is bounded; who is not let in is told when to come again.
-//! Not here: the archives (`node`), what a copy answers (`domain`).
+//! Tests the limits on actions for archived or nonexistent conversations.
+//!
+//! The number of concurrent archive queries is bounded, and rejected requests get a retry hint. The
+//! archive is tested in `archive`, and replies from archived records in `acd`.
 
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod floor;
-#[allow(dead_code, reason = "each file of tests needs a part of it")]
+#[allow(dead_code, reason = "each test file uses only part of the module")]
 mod group;
 
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use futures::future::join_all;
 use ports::{Archive, ArchiveError, ArchivePage, ArchiveQuery, GetReportResponse, ReportQuery};
 use tokio::time::Instant;
 
-/// An archive that has nothing and takes its time; how many ask at once, and how many look for a customer.
+/// An empty, slow archive that counts concurrent reads and customer lookups.
 #[derive(Default)]
 struct Slow {
     now: AtomicUsize,
@@ -51,7 +52,8 @@ impl Archive for Slow {
     }
 }
 
-/// A cell from which everything so far has left, and an id of what has.
+/// Returns a cell whose whole log so far is marked as archived, and conversation IDs from that
+/// range.
 async fn emptied(archive: Arc<Slow>) -> (Floor, Vec<ConversationId>) {
     let kept: Arc<dyn Archive> = archive;
     let floor = Floor::with_archives(Archives {
@@ -59,10 +61,10 @@ async fn emptied(archive: Arc<Slow>) -> (Floor, Vec<ConversationId>) {
         ..Archives::none()
     })
     .await;
-    // Entries that are no conversation's, each another id to ask for.
+    // These entries create no conversations, so each index gives a nonexistent ID to request.
     for _ in 0..1_000 {
         let done = floor.cell.act(Command::MatchMore).await;
-        done.expect("it is always allowed");
+        done.expect("the command is always allowed");
     }
     let last = floor.open("anna").await;
     let next = ArchivedUpto {
@@ -82,7 +84,7 @@ async fn emptied(archive: Arc<Slow>) -> (Floor, Vec<ConversationId>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_ten_thousand_acts_on_absent_ids_few_ask_the_archive_at_once() {
+async fn concurrent_archive_reads_are_bounded() {
     let archive = Arc::new(Slow::default());
     let (floor, absent) = emptied(archive.clone()).await;
     let sends = (0..10_000).map(|n| {
@@ -108,7 +110,7 @@ async fn of_ten_thousand_acts_on_absent_ids_few_ask_the_archive_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_absent_id_is_asked_for_sixteen_times_in_a_window() {
+async fn actions_on_missing_conversation_are_rate_limited() {
     let archive = Arc::new(Slow::default());
     let (floor, absent) = emptied(archive).await;
     for n in 0..17 {
@@ -122,7 +124,7 @@ async fn one_absent_id_is_asked_for_sixteen_times_in_a_window() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn strangers_who_open_while_the_archive_is_slow_keep_nobody_from_logging_in() {
+async fn slow_history_lookups_do_not_block_sign_in() {
     let archive = Arc::new(Slow::default());
     let (floor, absent) = emptied(archive.clone()).await;
     let known = ConversationId {
@@ -131,14 +133,14 @@ async fn strangers_who_open_while_the_archive_is_slow_keep_nobody_from_logging_i
     };
     let agent = floor.eligible(known);
     let looked = archive.finds.load(Ordering::Acquire);
-    // More than all acts outside any conversation that may be under way.
+    // This exceeds the limit on in-flight actions without a conversation.
     let opens = (0..5_000).map(|n| floor.cell.act(floor.opening(&format!("stranger-{n}"))));
     let opens = join_all(opens);
     let logging_in = async {
         let looks = || archive.finds.load(Ordering::Acquire) - looked;
         floor.until(|_| looks() > 0).await;
         floor.log_in(&agent).await;
-        assert!(looks() <= 256, "{} look at once", looks());
+        assert!(looks() <= 256, "{} concurrent lookups", looks());
     };
     let (opened, ()) = tokio::join!(opens, logging_in);
     let later = |outcome: &&Result<_, _>| matches!(outcome, Err(ActError::Exhausted { .. }));
@@ -146,10 +148,10 @@ async fn strangers_who_open_while_the_archive_is_slow_keep_nobody_from_logging_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_who_opens_waits_half_a_second_for_a_slow_archive() {
+async fn new_customer_waits_at_most_half_a_second_for_slow_archive() {
     let (floor, _) = emptied(Arc::new(Slow::default())).await;
     let begun = Instant::now();
     let opened = floor.cell.act(floor.opening("stranger")).await;
-    opened.expect("the archive keeps nobody from opening");
+    opened.expect("a slow archive does not block the open");
     assert!(begun.elapsed() < Duration::from_millis(600));
 }

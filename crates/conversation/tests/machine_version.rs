@@ -1,11 +1,12 @@
-//! The machine version of a cell: who raises it, and what happens to whoever does not know it.
-//! Promise: nothing newer than the version in force is appended; a replica that meets it halts and
-//! says what to do.
-//! Not here: the halt itself (`raft`, which takes a panic for it), the stored form (`wire`).
+//! Tests how a cell's state machine version is raised and how replicas handle unsupported versions.
+//!
+//! The leader never appends a command newer than the active version. A replica that encounters one
+//! halts with instructions for the operator. The halt mechanism, which catches a panic, is tested
+//! in `raft`, and the encoding in `codec`.
 
 #[expect(
     dead_code,
-    reason = "leadership and quorum stand still in these claims"
+    reason = "these tests never change leadership or the quorum"
 )]
 mod group;
 
@@ -43,7 +44,7 @@ impl Faults for NoFault {
     }
 }
 
-/// No other replica answers.
+/// A voter client for which no other replica responds.
 struct Nobody;
 
 #[async_trait::async_trait]
@@ -53,7 +54,7 @@ impl Voters for Nobody {
     }
 }
 
-/// What the control group knows, set by hand.
+/// A registry whose contents the test sets.
 #[derive(Default)]
 struct Known {
     versions: Mutex<BTreeMap<u64, MachineVersion>>,
@@ -79,7 +80,7 @@ struct Running {
 }
 
 impl Running {
-    /// A leader of three voters, of which the programs of 1 and 2 know the second version.
+    /// Starts the leader of three voters, of which nodes 1 and 2 support the newest version.
     async fn new() -> Self {
         let (replica, view) = conversation::replica(CELL);
         let group = Arc::new(LocalGroup::new(replica));
@@ -122,7 +123,7 @@ impl Running {
         view.with(|cell, _| cell.state().meta().buckets.as_deref().cloned())
     }
 
-    /// Waits until something holds; the paused clock moves on by itself.
+    /// Waits until the condition is true. The paused clock advances automatically.
     async fn until(&self, holds: impl Fn(&Self) -> bool) {
         for _ in 0..10_000 {
             if holds(self) {
@@ -130,7 +131,7 @@ impl Running {
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        panic!("it never came to hold");
+        panic!("timed out waiting for the condition");
     }
 }
 
@@ -145,7 +146,7 @@ fn newer_command() -> Command {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_newer_than_the_version_in_force_is_refused_and_never_appended() {
+async fn command_newer_than_active_version_is_refused_and_not_appended() {
     let running = Running::new().await;
     let before = running.group.proposed();
     let refused = running.cell.act(newer_command()).await;
@@ -160,7 +161,7 @@ async fn a_command_newer_than_the_version_in_force_is_refused_and_never_appended
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_version_is_raised_once_the_last_voter_knows_it_and_then_the_cell_learns_its_buckets() {
+async fn version_is_raised_when_all_voters_support_it_then_buckets_are_recorded() {
     let running = Running::new().await;
     let held = HeldBuckets {
         others: true,
@@ -177,7 +178,7 @@ async fn the_version_is_raised_once_the_last_voter_knows_it_and_then_the_cell_le
     assert_eq!(running.version(), NEWEST_VERSION);
     let settled = running.group.proposed();
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(running.group.proposed(), settled, "each was said once");
+    assert_eq!(running.group.proposed(), settled, "each change is proposed only once");
     assert!(running.cell.act(newer_command()).await.is_ok());
 }
 
@@ -197,11 +198,11 @@ fn beyond() -> MachineVersion {
     MachineVersion(NEWEST_VERSION.0 + 1)
 }
 
-/// Why a call halted the replica.
+/// Runs `call`, which must halt the replica, and returns the halt reason.
 fn halted<T>(call: impl FnOnce() -> T) -> String {
     let panic = catch_unwind(AssertUnwindSafe(call)).err();
-    let panic = panic.expect("it went on");
-    let stop = panic.downcast::<MustStop>().expect("a sentence");
+    let panic = panic.expect("the replica should have halted");
+    let stop = panic.downcast::<MustStop>().expect("the panic payload is a halt reason");
     stop.reason
 }
 
@@ -211,7 +212,7 @@ fn says_what_to_do(reason: &str) -> bool {
 }
 
 #[test]
-fn a_replica_halts_at_an_entry_of_a_version_that_its_program_lacks() {
+fn replica_halts_on_entry_with_unsupported_version() {
     let (mut replica, view) = conversation::replica(CELL);
     let raised = replica.apply(at(1), &entry(Command::RaiseVersion(NEWEST_VERSION)));
     assert!(raised.is_ok());
@@ -223,17 +224,17 @@ fn a_replica_halts_at_an_entry_of_a_version_that_its_program_lacks() {
 }
 
 #[test]
-fn a_replica_halts_at_a_command_newer_than_the_version_in_force() {
+fn replica_halts_on_command_newer_than_active_version() {
     let (mut replica, _view) = conversation::replica(CELL);
     let newer = entry(newer_command());
     let reason = halted(|| replica.apply(at(1), &newer));
     assert!(
-        reason.contains("needs machine version 2, and 1 is in force"),
+        reason.contains("requires machine version 2, but version 1 is active"),
         "{reason}"
     );
 }
 
-/// The chunks of a cell in which a version is in force.
+/// Returns the snapshot chunks of a cell in which `version` is active.
 fn snapshot(version: MachineVersion) -> Vec<Bytes> {
     let mut cell = Cell::new(CELL);
     let raise = Entry {
@@ -253,13 +254,13 @@ fn restored(replica: &mut CellReplica, view: &View) -> (u64, MachineVersion) {
 }
 
 #[test]
-fn a_snapshot_of_a_newer_machine_halts_the_replica_and_one_that_it_can_read_ends_the_halt() {
+fn newer_snapshot_halts_replica_until_readable_one_is_restored() {
     let (mut replica, view) = conversation::replica(CELL);
     let taken = replica.restore(snapshot(beyond()));
-    assert!(taken.is_ok(), "the group's log and vote go on");
+    assert!(taken.is_ok(), "log replication and voting continue");
     let reason = halted(|| replica.flush());
     assert!(says_what_to_do(&reason), "{reason}");
-    assert_eq!(*view.applied().borrow(), 0, "nothing of it is served");
+    assert_eq!(*view.applied().borrow(), 0, "nothing from the snapshot is served");
     assert!(replica.restore(snapshot(NEWEST_VERSION)).is_ok());
     assert_eq!(restored(&mut replica, &view), (7, NEWEST_VERSION));
 }

@@ -1,9 +1,10 @@
-//! How fast the pure cell machine is on one core.
-//! Promise: entries are made before the clock starts; each iteration applies real commands.
-//! Not here: encoding, replication, streams.
+//! Measures the single-core throughput of the ACD state machine.
 //!
-//! Goals with 100,000 open conversations: 400,000 sends a second, 200,000 commands a second of the
-//! whole life cycle.
+//! Every iteration applies real commands. The send benchmark builds its log entries before timing
+//! starts. Serialization, replication and streams are not measured.
+//!
+//! The targets, with 100,000 open conversations, are 400,000 sends per second and 200,000 commands
+//! per second over the full conversation life cycle.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,14 +25,14 @@ use domain::plan::*;
 
 const OPEN: u64 = 100_000;
 const AGENTS: u64 = 400;
-/// Conversations that end are archived in such steps.
+/// Number of life cycles between two archive runs.
 const ARCHIVED_EVERY: u64 = 256;
-/// Each agent holds this many of the standing conversations.
+/// Number of long-lived background conversations that each agent handles.
 const HELD: u32 = 250;
 
 fn name<T: std::str::FromStr>(text: &str) -> T {
     text.parse()
-        .unwrap_or_else(|_| panic!("`{text}` is a name"))
+        .unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
 }
 
 fn request(n: u64) -> RequestId {
@@ -104,13 +105,13 @@ fn plan() -> FloorPlan {
     }
 }
 
-/// A cell with its place in the log.
+/// A cell together with its current log index and clock.
 struct Log {
     cell: Cell,
     index: u64,
     at: u64,
     sessions: BTreeMap<AgentId, Session>,
-    /// The standing conversations.
+    /// The IDs of the long-lived background conversations.
     ids: Vec<ConversationId>,
 }
 
@@ -135,10 +136,11 @@ impl Log {
             .unwrap_or_else(|no| panic!("{no}"))
     }
 
-    /// Seals what has rested long enough or is too much, and lets it leave, as a leader does whose archives
-    /// have it.
+    /// Seals the ended conversations that are due or over the limit and removes them from the
+    /// state, as a leader does once they are archived.
     fn archive(&mut self) {
-        // So slowly that no timer of a standing conversation ends within a measurement.
+        // Advance time so slowly that no background conversation's timer fires during a
+        // measurement.
         self.at += 1;
         let by = CellTime(self.at);
         while self.cell.next_deadline().is_some_and(|due| due <= by) {
@@ -175,7 +177,7 @@ impl Log {
     }
 
     fn accept(&mut self, id: ConversationId) -> OwnerEpoch {
-        let conversation = self.cell.conversation(id).expect("it was opened");
+        let conversation = self.cell.conversation(id).expect("the conversation should exist");
         let Phase::Offered(offered) = &conversation.phase else {
             panic!("not offered: {:?}", conversation.phase)
         };
@@ -198,7 +200,7 @@ impl Log {
     }
 }
 
-/// A cell with 100,000 active conversations of 400 agents.
+/// Builds a cell with 100,000 active conversations spread over 400 agents.
 fn standing() -> Log {
     let mut log = Log {
         cell: Cell::new(CellId(1)),
@@ -231,7 +233,7 @@ fn standing() -> Log {
     for customer in 0..OPEN {
         let open = log.open(customer);
         let Done::Opened(opened) = log.apply(Command::Open(open)) else {
-            panic!("not opened")
+            panic!("the conversation was not opened")
         };
         if matches!(
             log.cell
@@ -246,17 +248,18 @@ fn standing() -> Log {
     log
 }
 
-/// Messages by customers and owners in turn, over all conversations.
+/// Builds `count` message entries across all conversations, alternating between customer and agent.
 fn sends(log: &mut Log, count: u64, round: u64) -> Vec<(LogIndex, Entry)> {
     let body = Body::clear(
         "Thank you, that is all that I wanted to know about the delivery of my parcel, I will wait for it.",
     );
     (0..count)
         .map(|n| {
-            // A stride through the conversations, so that neighbours in time are not neighbours in memory.
+            // Stride through the conversations so that consecutive sends do not touch adjacent
+            // memory.
             let at = ((n + round) * 7_919) % log.ids.len() as u64;
             let id = log.ids[at as usize];
-            let conversation = log.cell.conversation(id).expect("it was listed");
+            let conversation = log.cell.conversation(id).expect("the conversation should exist");
             let author = match conversation.phase.owner() {
                 Some(agent) if n % 2 == 1 => Actor::Agent {
                     agent: agent.clone(),
@@ -283,7 +286,8 @@ fn sends(log: &mut Log, count: u64, round: u64) -> Vec<(LogIndex, Entry)> {
         .collect()
 }
 
-/// Messages of one iteration: enough that reading the clock costs nothing beside them.
+/// Messages per iteration. The batch is large enough to make the cost of reading the clock
+/// negligible.
 const BATCH: u64 = 1_000;
 
 fn bench_sends(criterion: &mut Criterion) {
@@ -315,11 +319,12 @@ fn bench_sends(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Open, accept, four messages, close, end of wrap-up: eight commands.
+/// Runs one conversation through open, accept, four messages, close and end of wrap-up. Returns the
+/// number of commands, which is eight.
 fn life_cycle(log: &mut Log, customer: u64) -> u32 {
     let open = log.open(customer);
     let Done::Opened(opened) = log.apply(Command::Open(open)) else {
-        panic!("not opened")
+        panic!("the conversation was not opened")
     };
     let id = opened.conversation;
     let owner_epoch = log.accept(id);
@@ -327,7 +332,7 @@ fn life_cycle(log: &mut Log, customer: u64) -> u32 {
         .cell
         .conversation(id)
         .and_then(|found| found.phase.owner().cloned())
-        .expect("it was accepted");
+        .expect("an accepted conversation should have an owner");
     let session = log.sessions[&agent];
     let ours = Actor::Agent {
         agent,
@@ -378,7 +383,7 @@ fn bench_life_cycle(criterion: &mut Criterion) {
         .measurement_time(Duration::from_secs(8));
     let mut log = standing();
     let mut customer = OPEN;
-    group.bench_function("life cycle beside 100,000 open conversations", |bencher| {
+    group.bench_function("life cycle with 100,000 open conversations", |bencher| {
         bencher.iter(|| {
             customer += 1;
             if customer.is_multiple_of(ARCHIVED_EVERY) {

@@ -1,9 +1,11 @@
-//! What an open conversation takes in memory, counted by the allocator.
-//! Promise: counts what lives after the last entry: no entries, no events, no queue of the process.
-//! Not here: speed (`cell`), what a node takes beside the state.
+//! Measures the heap memory used by an open conversation, with a counting allocator.
 //!
-//! Goal: at most 4 KiB for an open conversation with ten messages of 100 bytes, its customer's entry
-//! and its places in the indexes included.
+//! Only memory that is still live after the last log entry counts, which excludes entries, events
+//! and in-process queues. Node memory outside the cell state is not measured. For throughput, see
+//! the `cell` benchmark.
+//!
+//! The target is at most 4 KiB for an open conversation with ten messages of 100 bytes, including
+//! its customer record and index entries.
 
 mod counting;
 
@@ -21,19 +23,20 @@ use domain::plan::*;
 
 use counting::live;
 
-/// Conversations that are measured together: so many that what is bounded for the whole cell, as the
-/// ended offers are, hardly shows.
+/// Number of conversations measured. It is large enough to make bounded per-cell data, such as the
+/// list of ended offers, negligible.
 const CONVERSATIONS: u64 = 100_000;
 const MESSAGES: u64 = 10;
 const MESSAGE_BYTES: usize = 100;
 const AGENTS: u64 = 100;
-/// Times of a cell that has run for a month: a large number takes more room than a small one.
+/// Simulates a cell that has run for a month, because larger timestamps take more space when
+/// packed.
 const CELL_AGE_MS: u64 = 30 * 86_400_000;
 const WALL_MS: u64 = 1_790_000_000_000;
 
 fn name<T: std::str::FromStr>(text: &str) -> T {
     text.parse()
-        .unwrap_or_else(|_| panic!("`{text}` is a name"))
+        .unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
 }
 
 fn request(n: u64) -> RequestId {
@@ -105,7 +108,7 @@ fn plan() -> FloorPlan {
     }
 }
 
-/// A cell with its place in the log.
+/// A cell together with its current log index.
 struct Log {
     cell: Cell,
     index: u64,
@@ -141,8 +144,8 @@ impl Log {
         self.sessions.insert(agent, logged_in.session);
     }
 
-    /// A conversation that begins with its customer's message and that an agent has taken; who speaks for
-    /// our side.
+    /// Opens a conversation with a customer message and has an agent accept it. Returns the
+    /// conversation ID and that agent as an actor.
     fn begin(&mut self, customer: u64) -> (ConversationId, Actor) {
         let opened = self.apply(Command::Open(Open {
             display_name: "Jo Miller".into(),
@@ -164,7 +167,7 @@ impl Log {
         (id, self.accept(id))
     }
 
-    /// Its agent and its customer write by turns.
+    /// Sends the remaining messages, alternating between agent and customer.
     fn converse(&mut self, customer: u64, (id, ours): (ConversationId, Actor)) {
         for n in 1..MESSAGES {
             let author = [Actor::Customer, ours.clone()][(n % 2) as usize].clone();
@@ -180,7 +183,7 @@ impl Log {
     }
 
     fn accept(&mut self, id: ConversationId) -> Actor {
-        let found = self.cell.conversation(id).expect("it was opened");
+        let found = self.cell.conversation(id).expect("the conversation should exist");
         let Phase::Offered(offered) = &found.phase else {
             panic!("not offered: {:?}", found.phase)
         };
@@ -240,19 +243,19 @@ fn main() {
     let now = live();
     let each = |bytes: usize, of: u64| bytes / (CONVERSATIONS * of) as usize;
     println!(
-        "an open conversation with {MESSAGES} messages of {MESSAGE_BYTES} bytes: {} bytes, {} with the \
-         allocator's own",
+        "an open conversation with {MESSAGES} messages of {MESSAGE_BYTES} bytes: {} bytes, {} \
+         including allocator overhead",
         each(now.0 - before.0, 1),
         each(now.1 - before.1, 1)
     );
     println!(
-        "of these: {} with the first message, an agent and the receipt of his offer; {} for each further \
-         message",
+        "breakdown: {} bytes for the conversation with its first message, agent and routing \
+         decision; {} for each further message",
         each(began.0 - before.0, 1),
         each(now.0 - began.0, MESSAGES - 1)
     );
     println!(
-        "sizes: record {} (of it the transcript {}), remembered request {}",
+        "struct sizes: conversation {} (transcript {}), idempotency record {}",
         size_of::<Conversation>(),
         size_of::<Items>(),
         size_of::<Remembered>()

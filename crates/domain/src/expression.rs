@@ -1,10 +1,15 @@
-//! A small typed language of conditions: `skill.travel >= 3 and site in ["fra", "iad"]`.
-//! Promise: what was compiled has sound types; asking it allocates nothing and ends after a bounded number of steps.
-//! Not here: which attributes there are (`plan`).
+//! A small typed language for conditions, such as `skill.travel >= 3 and site in ["fra", "iad"]`.
 //!
-//! `or` binds weakest, then `and`, then `not`, then comparisons; brackets group. A comparison has an attribute on one
-//! side and a value on the other: `==`, `!=`, `<`, `<=`, `>`, `>=` for numbers, `==` and `!=` for texts,
-//! `site in ["fra", "iad"]` for one of several, `tags has "refunds"` or `"refunds" in tags` for a set.
+//! A compiled expression is well typed. Evaluating it does not allocate and takes a bounded number
+//! of steps. The available attributes are defined in `routing_config`.
+//!
+//! From lowest to highest precedence, the operators are `or`, `and`, `not` and comparisons.
+//! Parentheses group. A comparison has an attribute on one side and a literal on the other:
+//!
+//! - Numbers support `==`, `!=`, `<`, `<=`, `>` and `>=`.
+//! - Strings support `==` and `!=`.
+//! - `site in ["fra", "iad"]` tests whether a value is in a list.
+//! - `tags has "refunds"` and `"refunds" in tags` test whether a set contains a string.
 
 mod parse;
 mod tokens;
@@ -15,68 +20,72 @@ mod expression_test;
 use std::fmt;
 use std::ops::Range;
 
-/// Longest condition in bytes.
+/// Maximum length of a condition, in bytes.
 pub const SOURCE_BYTES_MAX: usize = 1_024;
-/// Deepest nesting of brackets and `not`.
+/// Maximum nesting depth of parentheses and `not`.
 pub const DEPTH_MAX: usize = 16;
 
-/// What an attribute holds.
+/// The type of an attribute's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A whole number from 0 on.
+    /// A non-negative integer.
     Number,
-    /// A text.
+    /// A string.
     Text,
-    /// A set of texts.
+    /// A set of strings.
     Texts,
 }
 
-/// The attributes of one sort of subject.
+/// The attributes that conditions can use for one type of subject.
 pub trait Attribute: Sized + Clone + PartialEq + fmt::Debug {
-    /// Every name that `named` knows, for suggestions; one that takes a member ends in a dot: `skill.`.
+    /// All names that `lookup` accepts, used for suggestions. A name that requires a member ends in
+    /// a dot, such as `skill.`.
     const NAMES: &'static [&'static str];
 
-    /// The attribute of a name and, after a dot, a member, with what it holds; `None` for one that there is not.
+    /// Resolves `name` or `name.member` to an attribute and its type. Returns `None` if there is no
+    /// such attribute.
     fn named(name: &str, member: Option<&str>) -> Option<(Self, Kind)>;
 }
 
-/// What can be asked: an agent, a conversation. Each answers for the kind that `named` gave.
+/// A value that conditions are evaluated against, such as an agent or a conversation. Each method
+/// is called only for attributes of its type.
 pub trait Subject<A> {
-    /// A number; 0 for what the subject lacks.
+    /// Returns the value of a number attribute, or 0 if the subject does not have it.
     fn number(&self, attribute: &A) -> u64;
-    /// A text; empty for what the subject lacks.
+    /// Returns the value of a string attribute, or an empty string if the subject does not have it.
     fn text(&self, attribute: &A) -> &str;
-    /// Whether a set holds a text.
+    /// Returns true if a set attribute contains `text`.
     fn has(&self, attribute: &A, text: &str) -> bool;
 }
 
-/// A compiled condition. Equal where the sources are.
+/// A compiled condition. Two expressions are equal if their source texts are equal.
 #[derive(Clone)]
 pub struct Expression<A> {
     source: Box<str>,
     root: Node<A>,
 }
 
-/// Why a text is no condition, and where.
+/// A syntax or type error in a condition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{problem}")]
 pub struct ExpressionError {
-    /// The part of the source that is wrong, in bytes.
+    /// The byte range of the error in the source.
     pub at: Range<usize>,
-    /// What is wrong with it and what would be right.
+    /// A description of the error and what was expected.
     pub problem: String,
-    /// A known name that may have been meant.
+    /// A similar known name, for a "did you mean" hint.
     pub suggestion: Option<String>,
 }
 
-/// An attribute with a text that it is compared with, and where that text stands in the source.
+/// A use of an attribute in a condition, or of a string that the attribute is compared with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mention<A> {
-    /// The attribute.
+    /// The attribute that is used.
     pub attribute: A,
-    /// The text; `None` where only the attribute is named.
+    /// The string that the attribute is compared with, or `None` if this refers to the attribute
+    /// name itself.
     pub text: Option<Box<str>>,
-    /// Where, in bytes of the source.
+    /// The byte range in the source.
     pub at: Range<usize>,
 }
 
@@ -106,7 +115,7 @@ impl<A: Attribute> Expression<A> {
     /// Compiles a condition.
     ///
     /// # Errors
-    /// Names the part that is wrong, why, and what would be right.
+    /// Returns the first syntax or type error, with its location and what was expected.
     pub fn compile(source: &str) -> Result<Self, ExpressionError> {
         let (root, _) = parse::parse(source)?;
         Ok(Self {
@@ -115,17 +124,18 @@ impl<A: Attribute> Expression<A> {
         })
     }
 
-    /// The text that it was compiled from.
+    /// Returns the source text of the condition.
     pub fn source(&self) -> &str {
         &self.source
     }
 
-    /// What is named in it, so that names can be compared with what there is.
+    /// Returns the attributes and strings that the condition refers to, so that callers can check
+    /// that they are defined.
     pub fn mentions(&self) -> Vec<Mention<A>> {
         parse::parse(&self.source).map_or_else(|_| Vec::new(), |(_, mentions)| mentions)
     }
 
-    /// Whether it holds for a subject.
+    /// Evaluates the condition for `subject`.
     pub fn holds(&self, subject: &impl Subject<A>) -> bool {
         self.root.holds(subject)
     }
@@ -163,7 +173,7 @@ impl Relation {
         }
     }
 
-    /// The same relation read from the other side.
+    /// Returns the equivalent relation with the operands swapped.
     fn turned(self) -> Self {
         match self {
             Self::Less => Self::Greater,

@@ -1,35 +1,36 @@
-//! The names and numbers by which everything is called.
-//! Promise: an id that exists is well formed; text forms parse back to the same id.
-//! Not here: who allots them.
+//! The identifier types that are shared across the workspace.
+//!
+//! Constructors validate their input, so every ID is well formed, and an ID's text form parses back
+//! to the same ID. The state machines assign the numeric IDs.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Longest name in bytes: a queue, an agent, a customer's key.
+/// Maximum length of a name in bytes, such as a queue name, an agent name or a customer key.
 pub const NAME_BYTES_MAX: usize = 128;
-/// Longest request id in bytes (AIP-155 advises a UUID, 36 characters).
+/// Maximum length of a request ID, in bytes. AIP-155 recommends a UUID, which has 36 characters.
 pub const REQUEST_ID_BYTES_MAX: usize = 36;
 
-/// Why a text is not an id.
+/// The reason why a string is not a valid ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// Nothing was given.
+    /// The string is empty.
     #[error("is empty")]
     Empty,
-    /// More bytes than allowed.
+    /// The string is too long.
     #[error("is longer than {limit} bytes")]
     TooLong {
-        /// The limit in bytes.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// A character that ids do not have.
-    #[error("holds a control character or a character outside the allowed set")]
+    /// The string contains a character that is not allowed.
+    #[error("contains a control character or another character that is not allowed")]
     BadCharacter,
-    /// Not of the form that this id has.
+    /// The string does not have this ID type's format.
     #[error("is not of the form {form}")]
     BadForm {
-        /// The form, by example.
+        /// An example of the expected format.
         form: &'static str,
     },
 }
@@ -41,16 +42,17 @@ macro_rules! name_id {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Checks and wraps a name: 1 to 128 bytes, no control characters.
+            /// Validates and wraps a name, which must be 1 to 128 bytes long and have no control
+            /// characters.
             ///
             /// # Errors
-            /// Says which of the two does not hold.
+            /// Returns an error if the name is empty, too long or contains a control character.
             pub fn new(text: &str) -> Result<Self, IdError> {
                 check_name(text)?;
                 Ok(Self(Arc::from(text)))
             }
 
-            /// The name as text.
+            /// Returns the name as a string slice.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -71,7 +73,7 @@ macro_rules! name_id {
     };
 }
 
-/// Ids whose names may stand in a log line.
+/// Implements `Debug` for IDs that are safe to log.
 macro_rules! shown {
     ($($name:ident),* $(,)?) => {
         $(impl fmt::Debug for $name {
@@ -99,7 +101,7 @@ shown!(
     AttributeId,
 );
 
-/// Names that a packed transcript keeps in its table of texts.
+/// Gives access to the shared string of IDs that a packed transcript stores in its string table.
 macro_rules! kept {
     ($($name:ident),* $(,)?) => {
         $(impl $name {
@@ -107,7 +109,7 @@ macro_rules! kept {
                 &self.0
             }
 
-            /// The name of which this was the text.
+            /// Wraps a string that was taken from an ID of this type, without validating it again.
             pub(crate) fn of_text(text: Arc<str>) -> Self {
                 Self(text)
             }
@@ -117,7 +119,8 @@ macro_rules! kept {
 
 kept!(QueueId, AgentId, StaffId, DeviceId);
 
-/// A customer's key names a person, often by number or address: it never reaches a log line.
+/// Prints only the length. A customer key is personal data, often a phone number or an address, and
+/// must never be logged.
 impl fmt::Debug for CustomerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "CustomerKey({} bytes)", self.0.len())
@@ -140,63 +143,66 @@ fn check_name(text: &str) -> Result<(), IdError> {
 }
 
 name_id!(
-    /// A tenant; `default` until there are several.
+    /// The ID of a tenant. It is `default` in a single-tenant cluster.
     TenantId
 );
 name_id!(
-    /// A regional contact center.
+    /// The ID of a site: a regional contact center.
     SiteId
 );
 name_id!(
-    /// A named line of work.
+    /// The name of a queue.
     QueueId
 );
 name_id!(
-    /// An agent, by the name in the floor plan.
+    /// The ID of an agent, as defined in the routing configuration.
     AgentId
 );
 name_id!(
-    /// A skill that an agent may have.
+    /// The name of an agent skill.
     SkillId
 );
 name_id!(
-    /// A language, by its BCP 47 tag.
+    /// A language, identified by its BCP 47 tag.
     LanguageId
 );
 name_id!(
-    /// A kind of channel: `web`, `app`, `email`, `voice`.
+    /// The name of a channel type, such as `web`, `app`, `email` or `voice`.
     ChannelId
 );
 name_id!(
-    /// One account of a channel, on which customers write in.
+    /// The name of a channel account: one mailbox, widget or messaging account that customers write
+    /// to.
     AccountId
 );
 name_id!(
-    /// Opening hours that queues share.
+    /// The name of a set of opening hours, which queues can share.
     HoursId
 );
 name_id!(
-    /// What a message is about, as the floor plan's phrases teach it.
+    /// The name of an intent: what a message is about, learned from example phrases in the routing
+    /// configuration.
     IntentId
 );
 name_id!(
-    /// What may be known of a customer, by its name in the floor plan.
+    /// The name of a customer attribute that is declared in the routing configuration.
     AttributeId
 );
 name_id!(
-    /// A customer, as the channel account names them.
+    /// A customer's identity within a channel account.
     CustomerKey
 );
 name_id!(
-    /// A supervisor or operator, as their credential names them.
+    /// The ID of a supervisor or operator, taken from their credential.
     StaffId
 );
 name_id!(
-    /// A device or client instance: a random id made once per device and start.
+    /// The ID of a device or client instance, generated randomly each time the client starts.
     DeviceId
 );
 name_id!(
-    /// The name of a node, `fra-n1`; a name is not an id.
+    /// The human-readable name of a node, such as `fra-n1`. Unlike a `NodeId`, a name can be
+    /// reused.
     NodeName
 );
 
@@ -215,60 +221,63 @@ macro_rules! number_id {
 }
 
 number_id!(
-    /// A cell: one Raft group that owns conversations. Never used again.
+    /// The ID of a cell, a Raft group that owns conversations. IDs are never reused.
     CellId(u32)
 );
 number_id!(
-    /// A node, counted by the control group at `join`. Never used again.
+    /// The ID of a node, assigned by the control group when the node joins. IDs are never reused.
     NodeId(u64)
 );
 number_id!(
-    /// Who may speak for our side in a conversation: raised by every entry that changes it.
+    /// A fencing token for the right to reply in a conversation. Every entry that changes the
+    /// conversation's owner increments it.
     OwnerEpoch(u64)
 );
 number_id!(
-    /// An agent's login: the log index of its entry in the agent's cell.
+    /// The ID of an agent's login session: the index of the login entry in the log of the agent's
+    /// cell.
     Session(u64)
 );
 number_id!(
-    /// A version of the floor plan.
+    /// The version number of a routing configuration.
     PlanVersion(u64)
 );
 number_id!(
-    /// A version of the machines: which commands exist and how they are judged.
+    /// A version of the replicated state machines. It determines which commands exist and how they
+    /// are decided.
     MachineVersion(u32)
 );
 number_id!(
-    /// Place of an item in a conversation's transcript, from 1, without gaps.
+    /// The position of an item in a conversation's transcript. It starts at 1 and has no gaps.
     Sequence(u64)
 );
 number_id!(
-    /// A log index of the cell.
+    /// An index in a group's Raft log.
     LogIndex(u64)
 );
 number_id!(
-    /// Milliseconds of cell time; moves only with log entries.
+    /// A cell's logical time, in milliseconds. It advances only with log entries.
     CellTime(u64)
 );
 
 impl CellTime {
-    /// This time plus `ms`, never beyond the end of the range.
+    /// Returns this time plus `ms`, saturating on overflow.
     pub fn plus_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// Milliseconds from `earlier` to here; 0 if `earlier` is later.
+    /// Returns the milliseconds elapsed since `earlier`, or 0 if `earlier` is later than this time.
     pub fn since_ms(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// A conversation: its cell and the log index of its opening.
+/// The ID of a conversation: its cell and the log index at which it was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConversationId {
-    /// The cell that owns it for its whole life.
+    /// The cell that owns the conversation for its whole lifetime.
     pub cell: CellId,
-    /// The log index of the entry that opened it.
+    /// The log index of the entry that opened the conversation.
     pub index: LogIndex,
 }
 
@@ -290,14 +299,14 @@ impl FromStr for ConversationId {
     }
 }
 
-/// An offer: the conversation's cell, the agent's cell, and a counter per agent's cell.
+/// The ID of an offer: the conversation's cell, the agent's cell and a sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OfferId {
-    /// The cell of the conversation.
+    /// The cell that owns the conversation.
     pub cell: CellId,
-    /// The cell of the agent.
+    /// The cell that the agent belongs to.
     pub agent_cell: CellId,
-    /// Counted from 1 per agent's cell.
+    /// A sequence number, counted from 1 for each agent cell.
     pub n: u64,
 }
 
@@ -322,7 +331,7 @@ impl FromStr for OfferId {
     }
 }
 
-/// Reads `<letter>1-2-3` as its numbers; the letter is the first of `form`.
+/// Parses the numbers of an ID such as `o1-2-3`. The prefix must be the first letter of `form`.
 fn numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64; N], IdError> {
     let bad = || IdError::BadForm { form };
     let rest = text.strip_prefix(&form[..1]).ok_or_else(bad)?;
@@ -342,22 +351,24 @@ fn numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64; N], I
     }
 }
 
-/// A client-made id of one request: at most 36 printable ASCII characters, a UUID advised.
+/// A client-generated idempotency key of at most 36 printable ASCII characters. A UUID is
+/// recommended.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(RequestIdForm);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum RequestIdForm {
-    /// A UUID in lower case, kept as its 16 bytes: a message's id lives as long as its message.
+    /// A lowercase UUID, stored as 16 bytes to save memory, because a message's ID is kept as long
+    /// as the message.
     Uuid([u8; 16]),
     Text(Box<str>),
 }
 
 impl RequestId {
-    /// Checks and wraps a request id.
+    /// Validates and wraps a request ID.
     ///
     /// # Errors
-    /// Says whether it is empty, too long or not printable ASCII.
+    /// Returns an error if `text` is empty, too long or not printable ASCII.
     pub fn new(text: &str) -> Result<Self, IdError> {
         if text.is_empty() {
             return Err(IdError::Empty);
@@ -376,7 +387,7 @@ impl RequestId {
         }))
     }
 
-    /// The 16 bytes of an id that is a UUID in lower case.
+    /// Returns the 16 bytes of the ID if it is a lowercase UUID.
     pub fn as_uuid(&self) -> Option<&[u8; 16]> {
         match &self.0 {
             RequestIdForm::Uuid(bytes) => Some(bytes),
@@ -384,12 +395,13 @@ impl RequestId {
         }
     }
 
-    /// The id that is this UUID.
+    /// Creates a request ID from the bytes of a UUID.
     pub fn from_uuid(bytes: [u8; 16]) -> Self {
         Self(RequestIdForm::Uuid(bytes))
     }
 
-    /// A short, never zero fingerprint, by which a message's id is looked for before it is compared.
+    /// Returns a nonzero 32-bit fingerprint, used to look up a message's ID before comparing it in
+    /// full.
     pub fn tag(&self) -> u32 {
         let tail = match &self.0 {
             RequestIdForm::Uuid(bytes) => {
@@ -401,7 +413,7 @@ impl RequestId {
     }
 }
 
-/// The 16 bytes of a lower-case UUID in its usual form, or `None` for any other text.
+/// Parses a lowercase, hyphenated UUID. Returns `None` for any other text.
 fn uuid_bytes(text: &[u8]) -> Option<[u8; 16]> {
     if text.len() != 36 {
         return None;
@@ -426,7 +438,7 @@ fn uuid_bytes(text: &[u8]) -> Option<[u8; 16]> {
     Some(bytes)
 }
 
-/// A UUID in its usual form, in lower case.
+/// Formats a UUID in lowercase, hyphenated form.
 fn uuid_text(bytes: [u8; 16]) -> [u8; 36] {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let mut text = [b'-'; 36];
@@ -460,17 +472,17 @@ impl fmt::Debug for RequestId {
     }
 }
 
-/// A message's bytes and the key that they are sealed with; key 0 means clear text.
+/// The content of a message and the ID of the key that encrypts it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Body {
-    /// The key, 0 for clear.
+    /// The ID of the encryption key, or 0 for plaintext.
     pub key_id: u32,
-    /// The bytes; UTF-8 text when clear.
+    /// The content. Plaintext is UTF-8.
     pub bytes: Arc<[u8]>,
 }
 
 impl Body {
-    /// A clear text.
+    /// Creates an unencrypted body.
     pub fn clear(text: &str) -> Self {
         Self {
             key_id: 0,
@@ -479,7 +491,7 @@ impl Body {
     }
 }
 
-/// Shows the length alone: a message's text never reaches a log line.
+/// Prints only the key ID and the length, so that message content is never logged.
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Body(key {}, {} bytes)", self.key_id, self.bytes.len())
@@ -491,7 +503,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_forms_parse_back_to_the_same_id() {
+    fn ids_round_trip_through_text() {
         let conversation = ConversationId {
             cell: CellId(7),
             index: LogIndex(1_234),
@@ -507,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_and_a_free_text_both_come_back_as_they_were() {
+    fn request_id_round_trips_uuids_and_free_text() {
         for text in [
             "6f1c2d3e-0000-4abc-8def-0123456789ab",
             "order-17",
@@ -518,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_is_taken_and_given_as_its_bytes() {
+    fn request_id_converts_to_and_from_uuid_bytes() {
         let text = "6f1c2d3e-0000-4abc-8def-0123456789ab";
         let id = RequestId::new(text).expect("well formed");
         let bytes = *id.as_uuid().expect("a UUID");
@@ -532,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_ids_are_refused_with_their_reason() {
+    fn malformed_ids_are_rejected_with_reason() {
         assert_eq!(RequestId::new(""), Err(IdError::Empty));
         assert_eq!(RequestId::new("a b"), Err(IdError::BadCharacter));
         assert_eq!(
@@ -550,12 +562,12 @@ mod tests {
             "c+7-1",
             "c99999999999-1",
         ] {
-            assert!(text.parse::<ConversationId>().is_err(), "{text} was taken");
+            assert!(text.parse::<ConversationId>().is_err(), "{text} was accepted");
         }
     }
 
     #[test]
-    fn a_body_never_prints_its_text() {
+    fn body_debug_output_hides_content() {
         assert_eq!(
             format!("{:?}", Body::clear("secret")),
             "Body(key 0, 6 bytes)"
@@ -563,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_customers_key_never_prints_the_customer() {
+    fn customer_key_debug_output_hides_key() {
         let key = CustomerKey::new("+49 151 0815").expect("well formed");
         assert_eq!(format!("{key:?}"), "CustomerKey(12 bytes)");
     }

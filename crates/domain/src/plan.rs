@@ -1,6 +1,7 @@
-//! The floor plan: queues, skills, agents' profiles, channels and policies, one version.
-//! Promise: a plan that `check` (in `control`) passed can be adopted by a cell without refusal.
-//! Not here: the TOML form (`wire`), who adopts it when (`cell`).
+//! The routing configuration: queues, skills, agent profiles, channels and policies.
+//!
+//! A cell can adopt any configuration that passes the topology's `validate` function. The `codec`
+//! crate reads and writes the TOML form, and the `acd` crate handles adoption.
 
 mod contact;
 mod cost;
@@ -31,103 +32,107 @@ pub use requirement::{
 pub use residency::Residency;
 pub use site::SitePlan;
 
-/// A level of a skill or a language: 1 (some) to 5 (expert or native).
+/// A skill or language proficiency, from 1 (basic) to 5 (expert or native).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u8);
 
-/// Strict classes of urgency: a lower one waits for a higher one.
+/// A strict priority class. Conversations in a lower class wait for those in a higher one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Urgency {
-    /// Before everything else.
+    /// Served before all other conversations.
     Emergency,
-    /// The usual.
+    /// The default priority.
     Normal,
-    /// When nothing else waits.
+    /// Served only when nothing else is waiting.
     Background,
 }
 
-/// How a queue picks among free eligible agents.
+/// How a queue selects among the available eligible agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Strategy {
-    /// The agent with the fewest conversations in hand; of equals the one whose last handled one ended longest ago.
+    /// Selects the agent with the fewest current conversations. Ties go to the agent whose last
+    /// conversation ended longest ago.
     LongestIdle,
-    /// The agent with the lowest used / capacity; ties by longest idle.
+    /// Selects the agent with the lowest share of capacity in use. Ties go to the longest idle.
     LeastLoad,
-    /// The agent who was asked longest ago.
+    /// Selects the agent whose last offer was longest ago.
     RoundRobin,
-    /// The agent with the highest levels of what the queue requires at first; ties by longest idle.
+    /// Selects the agent with the highest levels in the queue's initial requirements. Ties go to
+    /// the longest idle.
     BestSkill,
-    /// Agents of tier 1 first, then 2, then 3; ties by longest idle.
+    /// Selects agents in tier 1 first, then tier 2, then tier 3. Ties go to the longest idle.
     TierOrder,
-    /// The longest idle, with time added or taken for load, skill and tier.
+    /// Selects the agent with the longest idle time, adjusted for load, skill and tier.
     Weighted,
 }
 
-/// What `Strategy::Weighted` adds to an agent's idle time or takes from it, in milliseconds.
+/// The adjustments that `Strategy::Weighted` makes to an agent's idle time, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Weights {
-    /// Taken for a full load, and its share for a part of one.
+    /// Subtracted in proportion to the agent's load. The full amount applies at full capacity.
     pub load_ms: u64,
     /// Added for each level of a required skill or language.
     pub skill_ms: u64,
-    /// Taken for each tier after the first.
+    /// Subtracted for each tier above tier 1.
     pub tier_ms: u64,
 }
 
-/// What happens to an active conversation whose agent is lost.
+/// What happens to an active conversation when its agent is lost (disconnected for too long).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnAgentLost {
-    /// Wait for the agent.
+    /// Keeps the conversation with the agent until they reconnect.
     Hold,
-    /// Back to its line with its age; the same agent is preferred if back in time. So does one on hold that is owed an answer.
+    /// Requeues the conversation with its original age, preferring the same agent if they reconnect
+    /// in time. This also applies to a conversation on hold that awaits a reply.
     Requeue,
-    /// Tell customer and supervisor, move nothing.
+    /// Notifies the customer and the supervisor, but does not reassign the conversation.
     Notify,
 }
 
-/// What a site that reaches no majority does with a customer's message.
+/// What a site that cannot reach a quorum does with a customer's message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WhenIsolated {
-    /// It says that it cannot keep it.
+    /// Refuses the message.
     Refuse,
-    /// It keeps it on disk, says so, and sends it on once it reaches the others.
+    /// Spools the message to disk, reports it as spooled, and forwards it once the site reconnects.
     Store,
 }
 
-/// How after-contact work ends.
+/// How wrap-up (after-contact work) ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WrapUpMode {
-    /// The agent may finish at once; ends by itself after the limit.
+    /// The agent can finish immediately. Wrap-up ends automatically at the time limit.
     Optional,
-    /// Only the agent ends it.
+    /// Only the agent can end wrap-up.
     Mandatory,
-    /// Ends after the limit or when the agent finishes earlier.
+    /// Wrap-up ends at the time limit, or earlier if the agent finishes.
     TimeBoxed,
-    /// Ends after the limit, not earlier.
+    /// Wrap-up ends at the time limit and cannot be ended earlier.
     TimeBoxedWithoutExit,
-    /// Only where the agent asked for it.
+    /// There is wrap-up only if the agent requests it.
     OnRequest,
 }
 
-/// Which of the six service-level definitions of the field a queue uses.
+/// The formula for a queue's service level, one of six that are common in the industry. "In time"
+/// means within the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceLevelDefinition {
-    /// (answered in + abandoned in) / (answered + abandoned).
+    /// (answered in time + abandoned in time) / (answered + abandoned).
     AbandonedInCount,
-    /// Answered in / answered.
+    /// Answered in time / answered.
     AnsweredOnly,
-    /// Answered in / (answered + abandoned).
+    /// Answered in time / (answered + abandoned).
     AllAbandonedAgainst,
-    /// Answered in / (answered + abandoned after the threshold): the default.
+    /// Answered in time / (answered + abandoned after the threshold). This is the default.
     LateAbandonedAgainst,
-    /// (answered in + short abandons) / (answered + abandoned).
+    /// (answered in time + short abandons) / (answered + abandoned).
     ShortAbandonedFor,
-    /// Answered in / (answered + abandoned - short abandons).
+    /// Answered in time / (answered + abandoned - short abandons).
     ShortAbandonedOut,
 }
 
 impl ServiceLevelDefinition {
-    /// All of them, as the manual numbers them from 1.
+    /// All definitions, in the order in which the manual numbers them from 1.
     pub const ALL: [Self; 6] = [
         Self::AbandonedInCount,
         Self::AnsweredOnly,
@@ -137,198 +142,218 @@ impl ServiceLevelDefinition {
         Self::ShortAbandonedOut,
     ];
 
-    /// Its number.
+    /// Returns the definition's number in the manual, from 1 to 6.
     pub fn number(self) -> u32 {
         let found = (1..).zip(Self::ALL).find(|(_, one)| *one == self);
         found.map_or(0, |(number, _)| number)
     }
 }
 
-/// The timers of a queue, all in milliseconds.
+/// The timers of a queue. All durations are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timers {
-    /// An offer lapses after this.
+    /// How long an agent has to accept an offer before it expires.
     pub offer_ms: u64,
-    /// Offers missed in a row before an agent is Not Responding on the channel.
+    /// The number of consecutive missed offers after which an agent is marked as not responding on
+    /// the channel (RONA).
     pub misses_max: u32,
-    /// The first pause after a missed offer; doubles.
+    /// The initial pause in offers to an agent after a missed offer. It doubles with each further
+    /// miss.
     pub back_off_ms: u64,
-    /// The longest pause after missed offers.
+    /// The maximum pause after missed offers.
     pub back_off_ms_max: u64,
-    /// No first reply of the agent: warn.
+    /// How long an agent can take for the first reply before a warning.
     pub first_reply_warn_ms: u64,
-    /// No first reply of the agent: back to its place.
+    /// How long an agent can take for the first reply before the conversation is requeued at its
+    /// original position.
     pub first_reply_reclaim_ms: u64,
-    /// Active, customer silent: warn.
+    /// How long the customer can be idle in an active conversation before a warning.
     pub silent_warn_ms: u64,
-    /// Active, customer silent: on hold.
+    /// How long the customer can be idle in an active conversation before it is put on hold.
     pub silent_hold_ms: u64,
-    /// How long an agent may be silent before being lost, for conversations of this queue.
+    /// How long an agent with a conversation from this queue can miss heartbeats before being
+    /// marked as lost.
     pub agent_lost_ms: u64,
-    /// A conversation requeued or come back waits this long for its preferred agent.
+    /// How long a requeued or resumed conversation waits for its preferred agent.
     pub prefer_ms: u64,
-    /// After-contact work.
+    /// The time limit for wrap-up (after-contact work).
     pub wrap_up_ms: u64,
-    /// On hold, then closed.
+    /// How long a conversation can stay on hold before it is closed.
     pub hold_close_ms: u64,
 }
 
-/// A service-level objective.
+/// A queue's service level objective.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceLevel {
-    /// Answered within this many milliseconds counts as in.
+    /// The longest wait that counts as answered in time, in milliseconds.
     pub threshold_ms: u64,
-    /// The share aimed at, in thousandths.
+    /// The target share of conversations answered in time, in thousandths.
     pub target_permille: u32,
-    /// How it is computed.
+    /// The formula that computes the service level.
     pub definition: ServiceLevelDefinition,
 }
 
-/// Texts that a customer reads; whoever shows one shares it.
+/// A queue's customer-facing messages. The strings are reference-counted, so showing one does not
+/// copy it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QueueTexts {
-    /// Shown when the conversation enters the line.
+    /// Shown when the conversation enters the queue.
     pub greeting: Arc<str>,
-    /// Shown when the line is full.
+    /// Shown when the queue is full.
     pub full: Arc<str>,
     /// Shown when the queue is paused.
     pub paused: Arc<str>,
-    /// Shown when no agent that could serve is logged in.
+    /// Shown when no eligible agent is signed in.
     pub nobody_staffed: Arc<str>,
-    /// Shown outside the opening hours; `{opens}` stands for the time of the next opening where the customer is.
+    /// Shown outside the opening hours. `{opens}` is replaced by the next opening time in the
+    /// customer's time zone.
     pub closed: Arc<str>,
 }
 
-/// A customer who writes again is kept for a while for the agent who served them last.
+/// Last-agent routing: a returning customer waits for a limited time for the agent who served them
+/// last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sticky {
-    /// If the last conversation ended no longer ago than this, in milliseconds.
+    /// Applies only if the previous conversation ended within this many milliseconds.
     pub within_ms: u64,
-    /// For so long at most, in milliseconds; then anybody may serve, and the place in line is the one of before.
+    /// The maximum wait for that agent, in milliseconds. After that any eligible agent can be
+    /// assigned, and the conversation keeps its queue position.
     pub wait_ms: u64,
-    /// What the agent must be for it.
+    /// The availability that the agent must have for the customer to wait.
     pub only_if: StickyIf,
 }
 
-/// What an agent must be for a returning customer to wait. One of another cell is asked once, at once.
+/// The availability that the last agent must have for a returning customer to wait. An agent in
+/// another cell is tried only once, immediately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StickyIf {
-    /// Able to take the conversation at this moment.
+    /// The agent can take the conversation right now.
     Free,
-    /// Taking work, and busy perhaps.
+    /// The agent is accepting work but may be busy.
     Ready,
-    /// Logged in with a client that is alive, and on a break perhaps.
+    /// The agent is signed in and connected but may be on a break.
     LoggedIn,
 }
 
-/// Agents who are asked for one conversation at once: each has a receipt, of which a conversation keeps eight.
+/// Maximum number of simultaneous offers for one conversation. Each offer records a routing
+/// decision, and a conversation retains eight of those.
 pub const OFFER_TO_MAX: u8 = 5;
 
-/// A queue.
+/// The configuration of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuePlan {
-    /// What an agent must have; sorted, no repeats.
+    /// The requirements that an agent must meet, sorted and without duplicates.
     pub requires: Vec<Requirement>,
-    /// Steps that let more agents serve what has waited, in order of their times.
+    /// The overflow steps, which make more agents eligible as a conversation waits. Ordered by
+    /// delay.
     pub widen: Vec<Widening>,
-    /// Its class.
+    /// The priority class of the queue's conversations.
     pub urgency: Urgency,
-    /// How agents are picked.
+    /// How an agent is selected.
     pub strategy: Strategy,
-    /// For the strategy that weighs; zeros for all others.
+    /// The weights for `Strategy::Weighted`. They must be zero for other strategies.
     pub weights: Weights,
-    /// So many agents are asked at once for one conversation, 1 to `OFFER_TO_MAX`: whoever accepts first has it. Beside the
-    /// first nobody is asked whom other waiting work could have.
+    /// How many agents are offered a conversation at the same time, from 1 to
+    /// `SIMULTANEOUS_OFFERS_MAX`. The first to accept gets it. Additional offers go only to agents
+    /// that no other waiting conversation could use.
     pub offer_to: u8,
-    /// More waiting than this and the queue is full.
+    /// The maximum number of waiting conversations. Beyond it, the queue is full.
     pub waiting_max: u32,
-    /// Whether it takes and serves work.
+    /// Whether the queue is paused. A paused queue neither accepts nor assigns conversations.
     pub paused: bool,
-    /// When it takes new conversations; always where nothing is named. What waits is served after it has closed.
+    /// The opening hours for new conversations, or `None` if the queue is always open.
+    /// Conversations that are already waiting are still served after closing time.
     pub hours: Option<HoursId>,
-    /// Whether returning customers wait for the agent who knows them.
+    /// The settings for last-agent routing, or `None` to disable it.
     pub sticky: Option<Sticky>,
-    /// What happens when an agent is lost.
+    /// What happens to an active conversation when its agent is lost.
     pub on_agent_lost: OnAgentLost,
-    /// What a site that reaches no majority does with customers' messages.
+    /// What a site that cannot reach a quorum does with customers' messages.
     pub when_isolated: WhenIsolated,
     /// How wrap-up ends.
     pub wrap_up: WrapUpMode,
-    /// Timers.
+    /// The queue's timers.
     pub timers: Timers,
-    /// Objective.
+    /// The queue's service level objective.
     pub service_level: ServiceLevel,
-    /// Largest boost in milliseconds that a conversation of this queue may have.
+    /// The maximum priority boost of a conversation in this queue, in milliseconds.
     pub boost_ms_max: u64,
-    /// What it costs to be served by agents of another site, in milliseconds of waiting: who is likely to be served at home
-    /// within so long waits for that, for so long at most.
+    /// The cost of using an agent at another site, expressed in milliseconds of waiting. A
+    /// conversation that is likely to be served locally within this time waits up to this long for
+    /// a local agent.
     pub elsewhere_ms: u64,
-    /// The same for single sites, in place of that.
+    /// Overrides `local_wait_ms` for agents at specific sites.
     pub elsewhere_at_ms: BTreeMap<SiteId, u64>,
-    /// What some agents of other sites cost beside that.
+    /// Additional costs for remote agents who match a condition.
     pub costs: Vec<AgentCost>,
-    /// Texts.
+    /// The queue's customer-facing messages.
     pub texts: QueueTexts,
 }
 
-/// When queues are open, in the words of `floor.toml`. Whoever leads a cell reads them and has a clock.
+/// Opening hours, as written in `routing.toml`. The cell's leader evaluates them, because the state
+/// machine has no clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HoursPlan {
-    /// IANA time zone of all times.
+    /// The IANA time zone in which the times are given.
     pub time_zone: String,
-    /// Days with their times: `mon-fri 08:00-20:00`, `2026-12-25 closed`.
+    /// The days and their hours, such as `mon-fri 08:00-20:00` or `2026-12-25 closed`.
     pub open: Vec<String>,
 }
 
-/// A kind of channel and what it costs an agent.
+/// The configuration of a channel type, including how much agent capacity it uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChannelPlan {
-    /// Units of capacity that one conversation takes.
+    /// The capacity units that one conversation uses.
     pub cost: u32,
-    /// Most conversations of this channel for one agent; `None` is no limit of its own.
+    /// The maximum number of concurrent conversations on this channel per agent, or `None` if only
+    /// capacity limits them.
     pub count_max: Option<u32>,
-    /// Whether one conversation of this channel excludes all other work.
+    /// Whether a conversation on this channel blocks all other work for the agent.
     pub exclusive: bool,
-    /// A waiting customer gone this long has abandoned.
+    /// How long a waiting customer can be disconnected before the conversation counts as abandoned,
+    /// in milliseconds.
     pub gone_ms: u64,
-    /// A customer gone while we were at fault gets this long.
+    /// The abandon timeout that applies if an outage on our side disconnected the customer, in
+    /// milliseconds.
     pub gone_our_fault_ms: u64,
-    /// Abandoned sooner than this is a short abandon.
+    /// A conversation that is abandoned within this many milliseconds counts as a short abandon.
     pub short_abandon_ms: u64,
 }
 
-/// An account of a channel on which customers write in.
+/// The configuration of a channel account: one mailbox, widget or messaging account that customers
+/// write to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountPlan {
-    /// Its channel.
+    /// The account's channel type.
     pub channel: ChannelId,
-    /// The region whose buckets its customers fall into: a site.
+    /// The account's home site, which is the region whose buckets its customers are hashed into.
     pub site: SiteId,
-    /// The queue of a conversation for which no rule of the table fits.
+    /// The fallback queue for conversations that match no intake rule.
     pub queue: QueueId,
-    /// Boost in milliseconds of every conversation that begins here, as on a line for important
-    /// customers; the queue caps it.
+    /// A priority boost for every conversation on this account, in milliseconds, for example on a
+    /// VIP account. The queue caps it.
     pub boost_ms: u64,
-    /// Where alone what its customers write is kept and served.
+    /// The sites where the account's customer data may be stored and its customers served.
     pub residency: Residency,
 }
 
-/// A row of the table that finds a queue for a new conversation; the first that fits wins.
+/// A rule that selects the queue for a new conversation. The first matching rule applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IntakeRule {
-    /// Fits this language, or any.
+    /// The language to match, or `None` for any language.
     pub language: Option<LanguageId>,
-    /// Fits this channel, or any.
+    /// The channel to match, or `None` for any channel.
     pub channel: Option<ChannelId>,
-    /// Fits a first message that says this, or any.
+    /// Criteria for the first message and the customer, or `None` to match all.
     pub words: Option<Box<WordRule>>,
-    /// Fits when one of the conversation's topics is this, or any.
+    /// A topic that the conversation must have, or `None` for any topic.
     pub topic: Option<String>,
-    /// Then this queue.
+    /// The queue for matching conversations.
     pub queue: QueueId,
-    /// And this boost in milliseconds, beside the account's; the queue caps the sum.
+    /// A priority boost in milliseconds, added to the channel account's boost. The queue caps the
+    /// sum.
     pub boost_ms: u64,
-    /// And this class in place of the queue's own, in every queue that the conversation enters.
+    /// A priority class that overrides the queue's own in every queue that the conversation enters.
     pub urgency: Option<Urgency>,
 }
 
@@ -337,96 +362,103 @@ pub struct IntakeRule {
 pub struct AgentPlan {
     /// The name that customers see.
     pub display_name: String,
-    /// Where the agent sits.
+    /// The site where the agent works.
     pub site: SiteId,
-    /// Units that the agent can hold.
+    /// The agent's total capacity, in units.
     pub capacity: u32,
-    /// Skills with levels.
+    /// The agent's skills and their levels.
     pub skills: BTreeMap<SkillId, Level>,
-    /// Languages with levels.
+    /// The agent's languages and their levels.
     pub languages: BTreeMap<LanguageId, Level>,
-    /// Most conversations per channel, where lower than the channel's own limit.
+    /// The maximum number of concurrent conversations per channel, where it is lower than the
+    /// channel's own limit.
     pub count_max: BTreeMap<ChannelId, u32>,
-    /// Free text for grouping.
+    /// A free-form team name, used for grouping.
     pub team: String,
-    /// 1 to 3; 1 is asked first where a queue goes by tiers.
+    /// The agent's tier, from 1 to 3. Queues that route by tier try tier 1 first.
     pub tier: u8,
-    /// To which part of the workforce the agent belongs.
+    /// The workforce pool that the agent belongs to.
     pub pool: Pool,
-    /// Trainings and other marks that conditions may ask for.
+    /// Labels that conditions can test, such as completed trainings.
     pub tags: BTreeSet<String>,
-    /// When the agent works; at any time where nothing is named.
+    /// The agent's working hours, or `None` if the agent can work at any time.
     pub shift: Option<HoursId>,
 }
 
-/// Leases and limits that hold for the whole floor, in milliseconds where named so.
+/// Agent lease timeouts and limits that apply to the whole contact center. Durations are in
+/// milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FloorPolicy {
-    /// Agents' clients report this often.
+    /// The interval at which agents' clients send heartbeats.
     pub heartbeat_ms: u64,
-    /// Silent this long: Suspect.
+    /// How long an agent can miss heartbeats before being marked as suspect.
     pub suspect_ms: u64,
-    /// Silent this long without a conversation whose queue says otherwise: Lost.
+    /// How long an agent can miss heartbeats before being marked as lost, unless the queue of one
+    /// of their conversations overrides it.
     pub lost_ms: u64,
-    /// Lost when the agent's site is down.
+    /// The timeout for marking an agent as lost while the agent's site is down.
     pub lost_site_down_ms: u64,
-    /// Commands of one customer in `customer_window_ms` before they are refused; 0 lifts the limit.
+    /// The maximum number of commands per customer within `customer_window_ms`. Further commands
+    /// are refused. 0 disables the limit.
     pub customer_commands_max: u32,
-    /// The window of that limit.
+    /// The window of the per-customer rate limit.
     pub customer_window_ms: u64,
-    /// Offers of a queue expired within 60 s from which agents' states stop changing.
+    /// The minimum number of a queue's offers that must expire within 60 s to count as a spike.
+    /// During a spike, missed offers do not change agents' states.
     pub expiry_spike_min: u32,
-    /// Share of a queue's offers, in thousandths, from which they do.
+    /// The share of a queue's offers, in thousandths, that expired offers must exceed to count as a
+    /// spike.
     pub expiry_spike_permille: u32,
-    /// A site that was down has its work back by itself after it was well for so long; 0 leaves that to an operator.
+    /// How long a recovered site must be healthy before it fails back automatically. 0 leaves
+    /// failback to an operator.
     pub failback_ms: u64,
-    /// Who has just logged in is offered one conversation in this time, until the load is that of the others; 0 lets
-    /// everything come at once.
+    /// The interval between offers to an agent who has just signed in, until their load matches
+    /// that of the other agents. 0 disables the ramp-up.
     pub ramp_ms: u64,
 }
 
-/// One version of the floor plan.
+/// A complete routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FloorPlan {
-    /// The tenant; `default` until there are several.
+    /// The tenant. It is `default` in a single-tenant cluster.
     pub tenant: TenantId,
-    /// Sites.
+    /// The sites, by ID.
     pub sites: BTreeMap<SiteId, SitePlan>,
-    /// Known skills with what they mean.
+    /// The defined skills and their descriptions.
     pub skills: BTreeMap<SkillId, String>,
-    /// Known languages with their names.
+    /// The defined languages and their display names.
     pub languages: BTreeMap<LanguageId, String>,
-    /// Channels.
+    /// The channel types, by name.
     pub channels: BTreeMap<ChannelId, ChannelPlan>,
-    /// Accounts.
+    /// The channel accounts, by name.
     pub accounts: BTreeMap<AccountId, AccountPlan>,
-    /// What clients may say of customers, with the values that it may have.
+    /// The customer attributes that clients can set, with their allowed values.
     pub attributes: BTreeMap<AttributeId, AttributePlan>,
-    /// What messages may be about, with phrases that say so.
+    /// The intents that messages are classified into, each with example phrases.
     pub intents: BTreeMap<IntentId, Vec<String>>,
-    /// Intake table, in order.
+    /// The intake rules, in evaluation order.
     pub intake: Vec<IntakeRule>,
-    /// Opening hours that queues name.
+    /// The named opening hours that queues and agent shifts refer to.
     pub hours: BTreeMap<HoursId, HoursPlan>,
-    /// Queues.
+    /// The queues, by name.
     pub queues: BTreeMap<QueueId, QueuePlan>,
-    /// Agents.
+    /// The agent profiles, by agent ID.
     pub agents: BTreeMap<AgentId, AgentPlan>,
-    /// Leases and limits.
+    /// The timeouts and limits for the whole contact center.
     pub policy: FloorPolicy,
 }
 
-/// A plan with its version.
+/// A routing configuration with its version number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionedPlan {
-    /// Its version; versions only grow.
+    /// The version number, which only increases.
     pub version: PlanVersion,
-    /// Its content.
+    /// The routing configuration.
     pub plan: std::sync::Arc<FloorPlan>,
 }
 
 impl IntakeRule {
-    /// The row that sends everybody to one queue, without a boost.
+    /// Returns a rule that routes every conversation to `queue`, without a boost.
     pub fn to(queue: QueueId) -> Self {
         Self {
             language: None,
@@ -441,18 +473,20 @@ impl IntakeRule {
 }
 
 impl QueuePlan {
-    /// What an agent must have who can serve at all, however long a conversation waits.
+    /// Returns the requirements after the last overflow step, which are the least strict.
     pub fn requires_at_last(&self) -> &[Requirement] {
         self.requires_at(self.widen.len())
     }
 
-    /// Whether an agent of this profile can serve at all.
+    /// Returns true if the agent is eligible for this queue, at the latest after the last overflow
+    /// step.
     pub fn is_served_by(&self, agent: &AgentPlan) -> bool {
         let mut requires = self.requires_at_last().iter();
         requires.all(|requirement| requirement.is_met_by(agent))
     }
 
-    /// What an agent must have after so many steps; behind the last step what that one requires.
+    /// Returns the requirements after `step` overflow steps. A larger number than there are steps
+    /// selects the last step.
     pub fn requires_at(&self, step: usize) -> &[Requirement] {
         let last = step.min(self.widen.len()).checked_sub(1);
         let widened = last.and_then(|last| self.widen.get(last));
@@ -461,7 +495,7 @@ impl QueuePlan {
 }
 
 impl ChannelPlan {
-    /// Chat on the web, and every channel whose name says nothing else.
+    /// The defaults for web chat, which also apply to channels without defaults of their own.
     pub const WEB: Self = Self {
         cost: 25,
         count_max: None,
@@ -471,11 +505,11 @@ impl ChannelPlan {
         short_abandon_ms: 10_000,
     };
 
-    /// The defaults of a channel of this name, by the domain's timer table: `web`, `app`, `voice` and
-    /// `email` have their own, all others those of `web`.
+    /// Returns the defaults for a channel name. `app`, `voice` and `email` have their own, and all
+    /// other channels use those of `web`.
     pub fn usual(name: &str) -> Self {
         match name {
-            // A phone loses its network more often than a browser.
+            // A phone loses its connection more often than a browser does.
             "app" => Self {
                 gone_ms: 600_000,
                 ..Self::WEB
@@ -486,7 +520,7 @@ impl ChannelPlan {
                 short_abandon_ms: 5_000,
                 ..Self::WEB
             },
-            // Who wrote a mail is never there while it waits: the longest timer that there is.
+            // An email sender is never connected while waiting, so use the longest allowed timeout.
             "email" => Self {
                 cost: 10,
                 gone_ms: 604_800_000,
@@ -499,7 +533,7 @@ impl ChannelPlan {
 }
 
 impl QueuePlan {
-    /// What it costs to be served by agents of a site that is not the own one, in milliseconds of waiting.
+    /// Returns the cost of using an agent at the remote `site`, in milliseconds of waiting.
     pub fn cost_at_ms(&self, site: Option<&SiteId>) -> u64 {
         let of_site = site.and_then(|site| self.elsewhere_at_ms.get(site));
         of_site.copied().unwrap_or(self.elsewhere_ms)
@@ -507,7 +541,7 @@ impl QueuePlan {
 }
 
 impl Default for QueuePlan {
-    /// What holds where a floor plan says nothing: anybody may serve it.
+    /// Returns the settings for keys that the configuration omits. Any agent is eligible.
     fn default() -> Self {
         Self {
             requires: Vec::new(),
@@ -535,7 +569,7 @@ impl Default for QueuePlan {
 }
 
 impl Default for Timers {
-    /// The defaults of the domain's timer table.
+    /// Returns the default timers.
     fn default() -> Self {
         Self {
             offer_ms: 20_000,
@@ -555,7 +589,7 @@ impl Default for Timers {
 }
 
 impl Default for FloorPolicy {
-    /// The defaults of the domain's timer table and of the design's limits.
+    /// Returns the default timeouts and limits.
     fn default() -> Self {
         Self {
             heartbeat_ms: 5_000,
@@ -573,7 +607,7 @@ impl Default for FloorPolicy {
 }
 
 impl Default for ServiceLevel {
-    /// 80 % within 20 s by the default definition.
+    /// Returns 80% within 20 s, using the default definition.
     fn default() -> Self {
         Self {
             threshold_ms: 20_000,

@@ -1,6 +1,7 @@
-//! That asking whether an agent may serve takes no memory, counted by the allocator.
-//! Promise: each thread counts for itself, so that nothing else of the process shows.
-//! Not here: what conditions mean (`expression`).
+//! Verifies with a counting allocator that evaluating agent eligibility and cost does not allocate.
+//!
+//! Counts are per thread, so other activity in the process does not affect them. The meaning of
+//! conditions is tested in `expression`.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -12,23 +13,23 @@ use domain::expression::Expression;
 use domain::plan::{AgentAttribute, AgentCost, AgentPlan, Level, Pool, QueuePlan, Requirement};
 
 thread_local! {
-    /// So often has this thread asked for memory.
+    /// The number of allocations that this thread has made.
     static ASKED: Cell<u64> = const { Cell::new(0) };
 }
 
 struct Counting;
 
-#[expect(unsafe_code, reason = "an allocator cannot be written without")]
-// SAFETY: every call is handed on to the system's allocator unchanged.
+#[expect(unsafe_code, reason = "implementing `GlobalAlloc` requires unsafe code")]
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ASKED.set(ASKED.get() + 1);
-        // SAFETY: as promised by the caller.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as promised by the caller.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -37,7 +38,7 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 fn name<T: FromStr<Err: Debug>>(text: &str) -> T {
-    text.parse().expect("a name")
+    text.parse().expect("the name should be valid")
 }
 
 fn condition(source: &str) -> Expression<AgentAttribute> {
@@ -61,7 +62,7 @@ fn ana() -> AgentPlan {
 }
 
 #[test]
-fn asking_whether_an_agent_may_serve_and_what_that_costs_takes_no_memory() {
+fn eligibility_and_cost_checks_do_not_allocate() {
     let conditions = [
         "skill.travel >= 3 and language.de != 5",
         "site in [\"sha\", \"fra\"] and not team == \"asia\"",
@@ -86,7 +87,7 @@ fn asking_whether_an_agent_may_serve_and_what_that_costs_takes_no_memory() {
     };
     let ana = ana();
     let before = ASKED.get();
-    assert!(before > 0, "what was compiled is counted");
+    assert!(before > 0, "compiling the conditions should have been counted");
 
     let fitting = conditions.iter().filter(|one| one.holds(&ana)).count();
     let found = (fitting, queue.is_served_by(&ana), queue.cost_ms(&ana));

@@ -1,7 +1,9 @@
-//! What the SDK reads from servers: errors, a transcript in pages, the streams of a conversation and of a desk.
-//! Promise: see the crate; the SDK itself asks, over a connection in memory. Whatever it is told, it ends with a reason, shows
-//! each thing once and in order, gives back what it could not send, and calls nothing refused that nobody has refused.
-//! Not here: what clients ask (`api_calls`).
+//! Fuzzes the SDK's handling of server responses: errors, transcript pages, conversation streams
+//! and agent session streams.
+//!
+//! The real SDK makes the calls over an in-memory connection. For any response, it must end each
+//! stream with a reason, deliver each event once and in order, return unsent drafts to the caller,
+//! and report a refusal only if the server sent one. Client requests are fuzzed in `api_calls`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -29,19 +31,19 @@ use tonic::{Code, Status};
 
 use crate::ground::{block_on, env, settle};
 
-/// Bytes that a connection holds: an input and its frames.
+/// Buffer size of the in-memory connection, enough for one input and its framing.
 const PIPE_BYTES: usize = 64 * 1024;
-/// Codes of gRPC, that of success included.
+/// Number of gRPC status codes, including `OK`.
 const CODES: u8 = 17;
-/// The conversation that is asked for.
+/// The ID of the conversation that the client requests.
 const CONVERSATION: &str = "c1-9";
-/// The id of what the client says itself.
+/// The request ID of the message that the client sends.
 const SAID: &str = "r-1";
-/// Its text.
+/// The text of the message that the client sends.
 const TEXT: &str = "hello";
 
-/// A server's answer: which call it is for, the code with which it ends, then parts: the details of that end, and the messages
-/// before it.
+/// Fuzzes a server response. The input is one byte for the kind of call, one byte for the final
+/// status code, and length-prefixed parts: first the status details, then the response messages.
 pub fn server_answer(data: &[u8]) {
     let Some((&[kind, code], rest)) = data.split_first_chunk::<2>() else {
         return;
@@ -66,7 +68,8 @@ pub fn server_answer(data: &[u8]) {
     });
 }
 
-/// The parts of an input, each behind its length in two bytes; the last one may be cut.
+/// Splits an input into parts, each prefixed with a two-byte length. The last part may be
+/// truncated.
 fn parts(mut rest: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     while let Some((len, behind)) = rest.split_first_chunk::<2>() {
@@ -78,7 +81,8 @@ fn parts(mut rest: &[u8]) -> Vec<&[u8]> {
     parts
 }
 
-/// The messages of a desk under the numbers that they need, so that a change reaches what lies behind the count.
+/// Gives agent session messages consecutive sequence numbers, so that mutations get past the
+/// sequence check.
 fn numbered(messages: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let mut numbered = Vec::new();
     for (message, number) in messages.into_iter().zip(1..) {
@@ -90,14 +94,15 @@ fn numbered(messages: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     numbered
 }
 
-/// What a server says: one answer for each call. Whoever calls again is refused for good.
+/// A scripted server with one list of response messages per call. Any further call fails with a
+/// non-retryable error.
 struct Script {
     answers: Mutex<VecDeque<Vec<Vec<u8>>>>,
-    /// How each of them ends.
+    /// The status that ends each response.
     end: Status,
 }
 
-/// A piece of a body that never fails.
+/// An infallible HTTP body frame.
 type Piece = Result<Frame<Bytes>, Infallible>;
 
 impl Script {
@@ -105,7 +110,7 @@ impl Script {
         let mut answers = self
             .answers
             .lock()
-            .expect("nobody panics while it holds it");
+            .expect("the lock is not poisoned");
         let (messages, end) = match answers.pop_front() {
             Some(messages) => (messages, self.end.clone()),
             None => (Vec::new(), Status::new(Code::NotFound, "no more")),
@@ -116,13 +121,13 @@ impl Script {
         }
         let mut trailers = HeaderMap::new();
         end.add_header(&mut trailers)
-            .expect("a code, a sentence and encoded bytes are headers");
+            .expect("a status can be encoded as headers");
         pieces.push(Ok(Frame::trailers(trailers)));
         Response::new(StreamBody::new(stream::iter(pieces)))
     }
 }
 
-/// A message as gRPC frames it: not compressed, its length, itself.
+/// Frames a message for gRPC: an uncompressed flag, the length, and the message.
 fn framed(message: &[u8]) -> Bytes {
     let len = (message.len() as u32).to_be_bytes();
     let mut frame = vec![0];
@@ -131,7 +136,7 @@ fn framed(message: &[u8]) -> Bytes {
     Bytes::from(frame)
 }
 
-/// The SDK before a server that says this.
+/// Connects the SDK to a scripted server that sends the given responses.
 fn connect(answers: Vec<Vec<Vec<u8>>>, end: Status) -> Client {
     let env = env(&MemoryDisk::default());
     let script = Arc::new(Script {
@@ -155,15 +160,15 @@ fn connect(answers: Vec<Vec<Vec<u8>>>, end: Status) -> Client {
         source: Arc::new(move || random.next_u64()),
         spawn: Arc::new(move |name: &'static str, task| lane.spawn(name, task).detach()),
     };
-    Client::connect_with(["server:1"], Options::default(), seams).expect("that is an address")
+    Client::connect_with(["server:1"], Options::default(), seams).expect("the address is valid")
 }
 
-/// What holds for every error.
+/// Asserts the invariants of every `CallError`.
 fn told(error: &CallError) {
     assert!(!error.reason_name().is_empty());
     if error.kind == Kind::Refused {
         let reason = error.reason;
-        assert_ne!(reason, ErrorReason::Unspecified, "refused by nobody");
+        assert_ne!(reason, ErrorReason::Unspecified, "a refusal must have a reason from the server");
     }
 }
 
@@ -171,7 +176,7 @@ async fn transcript(client: Client) {
     match client.customer().transcript_with_notes(CONVERSATION).await {
         Ok(read) => {
             let numbers = read.items.iter().map(|item| item.sequence);
-            assert!(numbers.eq(1..=read.items.len() as u64), "a gap or a repeat");
+            assert!(numbers.eq(1..=read.items.len() as u64), "gap or duplicate in the sequence");
         }
         Err(error) => told(&error),
     }
@@ -188,10 +193,10 @@ async fn conversation(client: Client) {
     let reading = async {
         let (mut last, mut is_over) = (0, false);
         while let Some(event) = followed.next().await {
-            assert!(!is_over, "nothing follows the end: {event:?}");
+            assert!(!is_over, "event after the end of the stream: {event:?}");
             match event {
                 Event::Item(item) => {
-                    assert_eq!(item.sequence, last + 1, "a gap or a repeat");
+                    assert_eq!(item.sequence, last + 1, "gap or duplicate in the sequence");
                     last = item.sequence;
                 }
                 Event::Continued { .. } => last = 0,
@@ -202,7 +207,7 @@ async fn conversation(client: Client) {
                 _ => {}
             }
         }
-        assert!(is_over, "a stream ends with a reason");
+        assert!(is_over, "the stream must end with a reason");
     };
     let (sent, ()) = tokio::join!(writer.send_again(draft.clone()), reading);
     match sent {
@@ -230,10 +235,10 @@ async fn desk(client: Client) {
     let reading = async {
         let mut screen = Screen::default();
         while let Some(event) = desk.next().await {
-            assert!(!screen.is_over, "nothing follows the end: {event:?}");
+            assert!(!screen.is_over, "event after the end of the session: {event:?}");
             screen.show(event);
         }
-        assert!(screen.is_over, "a desk ends with a reason");
+        assert!(screen.is_over, "the session must end with a reason");
     };
     let (done, ()) = tokio::join!(hand.act(reply), reading);
     match done {
@@ -245,10 +250,10 @@ async fn desk(client: Client) {
     }
 }
 
-/// What an agent sees.
+/// A model of the agent's screen, used to check the order of events.
 #[derive(Default)]
 struct Screen {
-    /// The last item of each conversation.
+    /// The last sequence number of each assigned conversation.
     held: BTreeMap<String, u64>,
     offers: BTreeSet<String>,
     is_over: bool,
@@ -261,7 +266,7 @@ impl Screen {
                 let last = held.items.last().map_or(0, |item| item.sequence);
                 let id = held.conversation.unwrap_or_default().conversation_id;
                 let known = self.held.insert(id, last);
-                assert_eq!(known, None, "a conversation is shown twice");
+                assert_eq!(known, None, "a conversation was delivered twice");
             }
             DeskEvent::Item {
                 conversation_id,
@@ -271,7 +276,7 @@ impl Screen {
                     assert_eq!(
                         Some(item.sequence),
                         last.checked_add(1),
-                        "a gap or a repeat"
+                        "gap or duplicate in the sequence"
                     );
                     *last = item.sequence;
                 }
@@ -281,7 +286,7 @@ impl Screen {
             }
             DeskEvent::Offer(offer) => {
                 let is_new = self.offers.insert(offer.offer_id);
-                assert!(is_new, "an offer is shown twice");
+                assert!(is_new, "an offer was delivered twice");
             }
             DeskEvent::OfferEnded(ended) => {
                 self.offers.remove(&ended.offer_id);
@@ -295,7 +300,7 @@ impl Screen {
     }
 }
 
-/// An answer to each kind of call, and refusals as the API writes them.
+/// Returns a response for each kind of call, plus refusals as the API encodes them.
 pub fn seeds() -> Vec<Vec<u8>> {
     let well = Status::new(Code::Ok, "");
     let mut seeds = vec![

@@ -1,6 +1,7 @@
-//! Requests of clients, at the edge and behind a hop between nodes.
-//! Promise: see the crate; what the edge lets pass the owner can convert, and the log can read back.
-//! Not here: what the machine makes of a command (`machines`).
+//! Fuzzes client requests, both at the edge and after forwarding between nodes.
+//!
+//! The leader must be able to convert every request that passes edge validation, and the resulting
+//! log entry must round-trip. Applying commands is fuzzed in `state_machines`.
 
 use api::{check, convert};
 use domain::cell::command::{Command, Entry, Intent};
@@ -12,13 +13,14 @@ use pb::raft::v1::{ForwardUp, JoinRequest, JoinResponse};
 use prost::Message;
 use runtime::trace::Trace;
 
-/// The edge at which every call comes in here.
+/// The site of the edge that receives every call.
 const SITE: &str = "fra";
-/// What an entry takes beside what its request says: numbers, tags, lengths, the site.
+/// Maximum size of a log entry beyond its request's content: numbers, tags, lengths and the site
+/// name.
 const ENTRY_BYTES_BESIDE: usize = 1_024;
 
-/// A unary call or one act of a stream, as a client sends it: the call's own envelope between nodes names the
-/// kind.
+/// Fuzzes a unary call or one stream action. The input is a `ForwardCall`, whose envelope selects
+/// the request type.
 pub fn api_request(data: &[u8]) {
     let Some(request) = ForwardCall::decode(data).ok().and_then(|call| call.request) else {
         return;
@@ -30,16 +32,16 @@ pub fn api_request(data: &[u8]) {
     match command {
         Ok(command) => stored(command, data.len()),
         Err(refusal) => {
-            assert!(!refusal.message.is_empty(), "a refusal says why");
+            assert!(!refusal.message.is_empty(), "a refusal must have a message");
             assert!(
                 passed.is_err(),
-                "the edge let pass what the owner refuses: {refusal:?}"
+                "the edge accepted a request that the leader refuses: {refusal:?}"
             );
         }
     }
 }
 
-/// A frame between nodes: behind the first byte one of the four messages.
+/// Fuzzes a frame between nodes. The first byte selects one of four message types.
 pub fn forward_frame(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first() else {
         return;
@@ -75,7 +77,7 @@ fn request_frame(bytes: &[u8]) {
     }
 }
 
-/// One message of a stream, as its owner reads it.
+/// Decodes one stream message the way the leader does.
 fn stream(up: ForwardUp, bytes: usize) {
     use pb::api::v1::attach_request::Request as Up;
     let command = match up.request {
@@ -95,16 +97,16 @@ fn stream(up: ForwardUp, bytes: usize) {
     }
 }
 
-/// What a message says is kept when it is written and read again.
+/// Asserts that a decoded message can be encoded and decoded again with the same length.
 fn comes_back<M: Message + Default + PartialEq>(bytes: &[u8]) {
     if let Ok(read) = M::decode(bytes) {
         let written = read.encode_to_vec();
-        let again = M::decode(&written[..]).expect("what was written can be read");
+        let again = M::decode(&written[..]).expect("encoded output must decode");
         assert_eq!(again.encoded_len(), written.len());
     }
 }
 
-/// The checks of the edge.
+/// Runs the edge's validation.
 fn edge(request: &Request) -> Result<(), Refusal> {
     match request {
         Request::Open(open) => check::open(open),
@@ -136,12 +138,12 @@ fn edge(request: &Request) -> Result<(), Refusal> {
         Request::SetAgentGroup(group) => check::staff::set_agent_group(group),
         Request::PauseQueue(pause) => check::staff::pause(pause),
         Request::ResumeQueue(resume) => check::staff::resume(resume),
-        // What names nothing is checked where it is answered.
+        // Other requests contain no names to check here, and are validated by their handlers.
         _ => Ok(()),
     }
 }
 
-/// The owner's conversion; `None` for what is no command.
+/// Runs the leader's conversion to a command. Returns `None` for requests that are not commands.
 fn owner(request: Request) -> Option<Result<Command, Refusal>> {
     Some(match request {
         Request::Open(open) => convert::open(open, SITE).map(Command::Open),
@@ -189,7 +191,8 @@ fn act(work: WorkRequest) -> Option<Result<Command, Refusal>> {
     convert::act(&request, &whose, || Intent::Ready).transpose()
 }
 
-/// An entry with this command is read from the log as it was written, and is no larger than what asked for it.
+/// Asserts that a log entry with this command round-trips and that its size is bounded by the size
+/// of the request.
 fn stored(command: Command, asked_bytes: usize) {
     let entry = Entry {
         at: CellTime(1),

@@ -1,6 +1,7 @@
-//! Files of the archive, its index, and questions to both.
-//! Promise: see the crate; what an archive serves was archived, whatever its files and its index say.
-//! Not here: what a record holds (`machines`).
+//! Fuzzes archive files, the archive index and archive queries.
+//!
+//! Whatever its files and index contain, an archive must only return records that were archived.
+//! The contents of a record are fuzzed in `state_machines`.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -18,9 +19,9 @@ use crate::ground::{block_on, env, put, settle};
 use crate::{made, seal};
 
 const CELL: u32 = 1;
-/// 2026-01-01, midnight.
+/// Midnight on 2026-01-01, in Unix milliseconds.
 const DAY_MS: u64 = 20_454 * 86_400_000;
-/// Records of the archive that every target stands on.
+/// Number of records in the archive fixture that all targets use.
 const RECORDS: u64 = 12;
 const OPTIONS: ArchiveOptions = ArchiveOptions {
     segment_bytes: 64 << 10,
@@ -61,7 +62,7 @@ fn record(number: u64) -> Record {
     }
 }
 
-/// An index in memory of which the pairs are known.
+/// An in-memory index whose key-value pairs can be inspected.
 #[derive(Clone, Default)]
 struct Shown(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
@@ -130,7 +131,7 @@ impl Index for Shown {
     }
 }
 
-/// An archive's files and its index, as `store` makes them.
+/// The files and index of a valid archive, as written by `storage`.
 struct Kept {
     disk: MemoryDisk,
     pairs: Vec<Pair>,
@@ -159,7 +160,7 @@ fn kept() -> Kept {
         let pairs = shown.with(|pairs| pairs.clone().into_iter().collect());
         Some(Kept { disk, pairs })
     });
-    made.expect("a disk in memory takes an archive")
+    made.expect("writing an archive to an in-memory disk cannot fail")
 }
 
 thread_local! {
@@ -175,7 +176,7 @@ fn content(path: &Path) -> Vec<u8> {
     with_kept(|kept| kept.disk.content(path)).unwrap_or_default()
 }
 
-/// Asks everything that an archive can be asked; each record that it serves was archived.
+/// Runs every kind of query and asserts that each returned record was archived.
 async fn ask_all(archive: &Archive) {
     let page = || Page {
         after: None,
@@ -183,7 +184,7 @@ async fn ask_all(archive: &Archive) {
     };
     let mut served = Vec::new();
     let mut next = Some(page());
-    // As many pages as there can be, and one that would be too many.
+    // Fetch the maximum possible number of pages, plus one.
     for _ in 0..=RECORDS {
         let Some(page) = next.take() else { break };
         if let Ok(found) = archive.by_time(Within::default(), page).await {
@@ -194,7 +195,7 @@ async fn ask_all(archive: &Archive) {
             served.extend(found.records);
         }
     }
-    assert!(next.is_none(), "paging comes to an end");
+    assert!(next.is_none(), "pagination must terminate");
     for found in [
         archive
             .by_customer(b"web/customer-1", Within::default(), page())
@@ -216,18 +217,18 @@ async fn ask_all(archive: &Archive) {
         let number = found.conversation;
         assert!(
             (1..=RECORDS).contains(&number),
-            "no such record was archived: {number}"
+            "record {number} was never archived"
         );
         assert_eq!(
             found.blob,
             record(number).blob,
-            "a record is served with its own bytes"
+            "a record must be returned with its original bytes"
         );
     }
 }
 
-/// A segment, or where the first byte's second bit is set the ranges that give way; its checksums made right
-/// where its first bit is set.
+/// Fuzzes an archive file. In the first byte, bit 0 enables checksum repair, and bit 1 selects the
+/// file of discarded ranges instead of a segment.
 pub fn archive_files(data: &[u8]) {
     let Some((mode, file)) = data.split_first() else {
         return;
@@ -255,7 +256,8 @@ pub fn archive_files(data: &[u8]) {
     });
 }
 
-/// A segment may say anything that has the hash of its blob; what it serves is no more than it has.
+/// Queries an archive with a fuzzed segment. Any record with a matching blob hash is valid, so this
+/// only checks that the results are bounded and readable.
 async fn read_through(archive: &Archive, bytes: usize) {
     let page = Page {
         after: None,
@@ -265,7 +267,7 @@ async fn read_through(archive: &Archive, bytes: usize) {
         assert!(found.records.len() <= 64);
         for record in &found.records {
             let again = archive.get(record.cell, record.conversation).await;
-            assert!(again.is_ok(), "what a page shows can be asked for");
+            assert!(again.is_ok(), "a record in a result page must be readable");
         }
     }
     drop(archive.in_order(CELL, Sealing::default(), u64::MAX).await);
@@ -276,8 +278,8 @@ async fn read_through(archive: &Archive, bytes: usize) {
     assert!(scrubbed.is_err() || bytes < 1 << 20);
 }
 
-/// An index that says anything about a segment that is whole: pairs, each part behind its length in two bytes, the
-/// checksums made right where the first byte is odd.
+/// Fuzzes the index of an intact segment. The input is a list of keys and values, each prefixed
+/// with a two-byte length. Checksums are repaired if the first byte is odd.
 pub fn archive_index(data: &[u8]) {
     let Some((mode, rest)) = data.split_first() else {
         return;
@@ -316,13 +318,13 @@ fn pairs(mut rest: &[u8], sealed: bool) -> Vec<Pair> {
     pairs
 }
 
-/// A search: a page token as a client brings it back, cell, span and names.
+/// Fuzzes a search: a client-supplied page token, the cell, the time range and names.
 pub fn archive_search(data: &[u8]) {
     let Some((head, name)) = data.split_first_chunk::<40>() else {
         return;
     };
     let number = |at: usize| {
-        let eight = head[at..].first_chunk().expect("the head is long enough");
+        let eight = head[at..].first_chunk().expect("the header is long enough");
         u64::from_be_bytes(*eight)
     };
     let within = Within {
@@ -384,11 +386,11 @@ fn asked_archive() -> Archive {
         put(&disk, &segment(), &file).await;
         put(&disk, &discards(), &ranges).await;
         let opened = Archive::open(&env(&disk), dir(), Arc::new(MemoryIndexes), OPTIONS).await;
-        opened.expect("what was closed opens again").0
+        opened.expect("a closed archive must reopen").0
     })
 }
 
-/// A segment, and the ranges that give way.
+/// Returns a valid segment and a valid file of discarded ranges.
 pub fn file_seeds() -> Vec<Vec<u8>> {
     vec![
         [&[1], &content(&segment())[..]].concat(),
@@ -396,7 +398,7 @@ pub fn file_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// The index of a segment.
+/// Returns the valid index of a segment.
 pub fn index_seeds() -> Vec<Vec<u8>> {
     let mut seed = vec![1];
     with_kept(|kept| {
@@ -408,7 +410,7 @@ pub fn index_seeds() -> Vec<Vec<u8>> {
     vec![seed]
 }
 
-/// A search of each kind.
+/// Returns one search of each kind.
 pub fn search_seeds() -> Vec<Vec<u8>> {
     let seed = |kind: u8, name: &str| {
         let mut seed = [DAY_MS + 360_000, 6].map(u64::to_be_bytes).concat();

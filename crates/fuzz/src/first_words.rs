@@ -1,10 +1,12 @@
-//! What customers write first, and the words and tables by which it is read.
-//! Promise: see the crate; no text makes anything panic, and a word is found in itself.
-//! Not here: floor plans that ask for words (`texts`).
+//! Fuzzes the classification of a customer's first message, along with keywords, patterns and
+//! phrase tables.
+//!
+//! No text may cause a panic, and every keyword must match its own text. Routing configurations
+//! that contain keywords are fuzzed in `texts`.
 
 use triage::{Contact, Intents, Rule, Rules, Text, labelled};
 
-/// Phrases from which something can be learned.
+/// Training phrases for the intent classifier.
 const PHRASES: [(&str, &str); 4] = [
     ("delivery", "where is my parcel"),
     ("delivery", "我的快递到哪里了"),
@@ -13,10 +15,11 @@ const PHRASES: [(&str, &str); 4] = [
 ];
 
 thread_local! {
-    static INTENTS: Intents = Intents::train(PHRASES).expect("two intents can be told apart");
+    static INTENTS: Intents = Intents::train(PHRASES).expect("two intents are enough for training");
 }
 
-/// A first message, and behind zeros a keyword and a pattern that are looked for in it; all of it read as a table of phrases too.
+/// Fuzzes a first message, a keyword and a pattern, separated by NUL bytes. The whole input is also
+/// parsed as a phrase table.
 pub fn first_message(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
@@ -51,12 +54,12 @@ pub fn first_message(data: &[u8]) {
     });
 }
 
-/// Looks for what a rule asks, before one that asks nothing and fits everybody.
+/// Matches a contact against `rule`, followed by a catch-all rule.
 fn looked_for(rule: &Rule, contact: &Contact<'_>) {
     let rules = match Rules::compile([rule.clone(), Rule::default()]) {
         Ok(rules) => rules,
         Err(wrong) => {
-            assert!(!wrong.to_string().is_empty(), "a refusal says why");
+            assert!(!wrong.to_string().is_empty(), "an error must have a message");
             return;
         }
     };
@@ -69,7 +72,7 @@ fn looked_for(rule: &Rule, contact: &Contact<'_>) {
     }
 }
 
-/// Messages with words of both kinds of languages, and a table.
+/// Returns English and Chinese messages and a phrase table.
 pub fn seeds() -> Vec<Vec<u8>> {
     let texts = [
         "I want my money back for order 1234\0refund*\0order +[0-9]+",

@@ -1,6 +1,8 @@
-//! The ground that decoders of files stand on: a runtime with paused time, a disk in memory.
-//! Promise: nothing of the machine is touched; waits end at once.
-//! Not here: what lies on the disk (each target).
+//! The environment for targets that decode files: a Tokio runtime with paused time and an in-memory
+//! disk.
+//!
+//! The host is never accessed, and timers fire immediately. Each target provides its own disk
+//! contents.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -18,23 +20,23 @@ thread_local! {
             .enable_time()
             .start_paused(true)
             .build()
-            .expect("a runtime of one thread asks the machine for nothing"),
+            .expect("building a single-threaded runtime cannot fail"),
     );
 }
 
-/// Runs to the end. A wait without anybody to end it takes no time.
+/// Runs a future to completion. Time advances automatically when all tasks are idle.
 pub fn block_on<T>(work: impl Future<Output = T>) -> T {
     RUNTIME.with_borrow_mut(|runtime| runtime.block_on(work))
 }
 
-/// Lets tasks that were spawned run until they wait.
+/// Yields so that spawned tasks can run until they block.
 pub async fn settle() {
     for _ in 0..64 {
         tokio::task::yield_now().await;
     }
 }
 
-/// An environment on this disk; inside [`block_on`].
+/// Creates an environment that uses `disk`. Must be called inside [`block_on`].
 pub fn env(disk: &MemoryDisk) -> Env {
     Env {
         disk: Arc::new(disk.clone()),
@@ -42,7 +44,7 @@ pub fn env(disk: &MemoryDisk) -> Env {
     }
 }
 
-/// Puts a file on the disk.
+/// Writes a file to the disk.
 pub async fn put(disk: &MemoryDisk, path: &Path, content: &[u8]) {
     let open = Open {
         create: Create::IfMissing,
@@ -57,5 +59,5 @@ pub async fn put(disk: &MemoryDisk, path: &Path, content: &[u8]) {
     };
     written
         .await
-        .expect("a disk in memory has no fault of its own");
+        .expect("an in-memory disk cannot fail");
 }

@@ -1,14 +1,15 @@
-//! Histories of clients' calls, as `sim --check` reads them.
-//! Promise: see the crate; what was read is written again as it was.
-//! Not here: histories of a run (`sim`).
+//! Fuzzes the client call histories that `sim --check` reads.
+//!
+//! A parsed history must round-trip unchanged. Real histories are recorded by `sim`.
 
 use sim::judge::conversation::{Extent, judge};
 use sim::judge::history::History;
 
-/// Calls that are judged: the search is bounded by states, and this bounds its time.
+/// Maximum number of calls passed to the checker. Its search has a state limit, and this also
+/// bounds its running time.
 const CALLS_JUDGED_MAX: usize = 10;
 
-/// A history in its text form.
+/// Fuzzes a history in its text format.
 pub fn sim_history(data: &[u8]) {
     let Ok(history) = History::read(data) else {
         return;
@@ -16,8 +17,8 @@ pub fn sim_history(data: &[u8]) {
     let mut written = Vec::new();
     history
         .write(&mut written)
-        .expect("a buffer grows as needed");
-    let again = History::read(&written[..]).expect("what was written can be read");
+        .expect("writing to a buffer cannot fail");
+    let again = History::read(&written[..]).expect("encoded output must decode");
     assert_eq!(again.calls(), history.calls());
     if history.calls().len() <= CALLS_JUDGED_MAX {
         for extent in [Extent::Whole, Extent::Cut] {
@@ -27,7 +28,8 @@ pub fn sim_history(data: &[u8]) {
     }
 }
 
-/// One call of each kind in a conversation that has an order, and in one that has none.
+/// Returns a linearizable history with one call of each kind, and a history that is not
+/// linearizable.
 pub fn seeds() -> Vec<Vec<u8>> {
     let call = |id: u32, client: &str, op: &str, args: &str, times: &str, value: &str| {
         format!(

@@ -1,8 +1,10 @@
 //! Fuzz targets: one function for each decoder of bytes that come from outside the process.
-//! Promise: each calls the product's own decoder and nothing that was written for it, panics when a claim
-//! about what was decoded does not hold, and gives the same answer for the same bytes.
-//! Not here: the engine that looks for inputs by coverage (`engine`, a workspace of its own); how a run is
-//! started (`run.sh`).
+//!
+//! Each target calls the production decoder, panics if an invariant of the decoded value is
+//! violated, and is deterministic. [`TARGETS`] pairs each target with seed inputs from the real
+//! encoders. The `mutate` and `pack` modules let ordinary tests run mutations and the saved corpus.
+//!
+//! The coverage-guided engine is in `engine`, a separate workspace, and is started with `run.sh`.
 
 pub mod mutate;
 pub mod pack;
@@ -36,22 +38,22 @@ pub use spooled::kept_message;
 pub use texts::{config, connection_head, floor_plan, identity, tokens};
 pub use wals::{wal_journal, wal_open, wal_scan};
 
-/// Longest input that the engine makes: what lies behind it is found in less.
+/// Maximum size of a generated input. Longer inputs are not needed to reach any code path.
 pub const INPUT_BYTES_MAX: usize = 16 * 1024;
 
-/// A decoder under test.
+/// A fuzz target.
 pub struct Target {
-    /// Its name, that of the function.
+    /// The name of the target, which is also the name of its function.
     pub name: &'static str,
-    /// Decodes an input and holds the claims against it.
+    /// Decodes an input and asserts the invariants.
     pub run: fn(&[u8]),
-    /// Inputs that real encoders made.
+    /// Returns seed inputs produced by the real encoders.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
 macro_rules! targets {
     ($($name:ident from $seeds:path,)*) => {
-        /// Every target.
+        /// All fuzz targets.
         pub const TARGETS: &[Target] = &[$(Target {
             name: stringify!($name),
             run: $name,
@@ -87,7 +89,7 @@ targets! {
     sim_history from history::seeds,
 }
 
-/// The target of this name.
+/// Returns the target with the given name.
 #[must_use]
 pub fn target(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)

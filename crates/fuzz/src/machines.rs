@@ -1,6 +1,8 @@
-//! Entries and snapshots of the two machines, and conversations that have left.
-//! Promise: see the crate; what was read is written again with the same meaning, and a machine applies it.
-//! Not here: the files in which they lie (`wals`, `snapshots`, `archived`).
+//! Fuzzes the log entries and snapshots of the cell and control group state machines, and archived
+//! conversations.
+//!
+//! Decoded values must round-trip, and the state machine must apply decoded entries without
+//! panicking. The files that contain them are fuzzed in `wals`, `snapshots` and `archived`.
 
 use domain::cell::command::Command;
 use domain::control::ControlCommand;
@@ -10,7 +12,7 @@ use wire::snapshot::{CellChunks, ControlChunks, decode_cell, decode_control};
 
 use crate::made;
 
-/// An entry of a cell.
+/// Fuzzes a log entry of a cell.
 pub fn cell_entry(data: &[u8]) {
     let Ok((entry, trace)) = wire::cell::decode_traced(data) else {
         return;
@@ -20,7 +22,7 @@ pub fn cell_entry(data: &[u8]) {
         wire::cell::decode_traced(&written),
         Ok((entry.clone(), trace))
     );
-    // Only a plan without faults is ever proposed.
+    // Only valid routing configurations are ever proposed.
     if let Command::AdoptPlan(adopted) = &entry.command
         && !wire::plan::check_plan(&adopted.plan).is_empty()
     {
@@ -32,7 +34,7 @@ pub fn cell_entry(data: &[u8]) {
     });
 }
 
-/// An entry of the control group.
+/// Fuzzes a log entry of the control group.
 pub fn control_entry(data: &[u8]) {
     let Ok(entry) = wire::control::decode_entry(data) else {
         return;
@@ -49,10 +51,10 @@ pub fn control_entry(data: &[u8]) {
     });
 }
 
-/// The chunks of an input: behind the first byte, which says how long each is.
+/// Splits an input into chunks. The first byte selects the chunk size.
 fn chunks(data: &[u8]) -> Option<Vec<&[u8]>> {
     let (size, bytes) = data.split_first()?;
-    // Long ones most of the time: cuts are found in short inputs as well.
+    // Prefer large chunks. Short inputs still exercise chunk boundaries.
     let size = match size % 8 {
         0 => bytes.len().max(1),
         size => 1 << (size + 3),
@@ -60,29 +62,29 @@ fn chunks(data: &[u8]) -> Option<Vec<&[u8]>> {
     Some(bytes.chunks(size).collect())
 }
 
-/// The snapshot of a cell.
+/// Fuzzes a cell snapshot.
 pub fn cell_snapshot(data: &[u8]) {
     let Some(Ok(cell)) = chunks(data).map(|chunks| decode_cell(&chunks)) else {
         return;
     };
     let written: Vec<_> = CellChunks::new(cell.freeze()).collect();
-    let again = decode_cell(&written).expect("what was written can be read");
-    assert!(again == cell, "a cell comes back as it was");
+    let again = decode_cell(&written).expect("encoded output must decode");
+    assert!(again == cell, "the cell must round-trip unchanged");
     let twice: Vec<_> = CellChunks::new(again.freeze()).collect();
     assert_eq!(twice, written);
 }
 
-/// The snapshot of the control group.
+/// Fuzzes a control group snapshot.
 pub fn control_snapshot(data: &[u8]) {
     let Some(Ok(control)) = chunks(data).map(|chunks| decode_control(&chunks)) else {
         return;
     };
     let written: Vec<_> = ControlChunks::new(control.parts()).collect();
-    let again = decode_control(&written).expect("what was written can be read");
+    let again = decode_control(&written).expect("encoded output must decode");
     assert_eq!(again.parts(), control.parts());
 }
 
-/// A conversation as it lies in an archive.
+/// Fuzzes a conversation in its archive encoding.
 pub fn archived_conversation(data: &[u8]) {
     let Ok(conversation) = wire::archive::decode(data) else {
         return;
@@ -90,10 +92,10 @@ pub fn archived_conversation(data: &[u8]) {
     let written = wire::archive::encode(&conversation);
     let again = wire::archive::decode(&written);
     assert_eq!(again.as_ref(), Ok(&conversation));
-    // What a reader asks of it.
+    // Exercise the accessors that readers use.
     let last = conversation.last_sequence();
     let items = conversation
         .items_after(domain::ids::Sequence(0), usize::MAX)
         .count() as u64;
-    assert!(items <= last.0, "items are counted from 1");
+    assert!(items <= last.0, "sequence numbers start at 1");
 }

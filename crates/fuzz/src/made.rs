@@ -1,6 +1,7 @@
-//! Made by real encoders: entries of two short histories, their states, requests and frames.
-//! Promise: the same at every run.
-//! Not here: files (each target makes its own through `store`).
+//! Seed inputs produced by the real encoders: log entries and states from two short histories,
+//! requests and frames.
+//!
+//! The seeds are deterministic. Targets that decode files create their own seeds through `storage`.
 
 mod asked;
 mod played;
@@ -19,22 +20,22 @@ thread_local! {
     static CONTROL: Control = control_history().0;
 }
 
-/// Bytes that look like nothing.
+/// Returns `len` bytes of deterministic filler.
 pub fn blob(len: usize) -> Bytes {
     (0..len).map(|at| (at * 37 + 11) as u8).collect()
 }
 
-/// Gives a cell with a short history, which is forgotten afterwards.
+/// Calls the closure with a temporary copy of a cell that has a short history.
 pub fn with_cell(look: impl FnOnce(&mut Cell)) {
     look(&mut CELL.with(Cell::clone));
 }
 
-/// Gives a control group with a short history, which is forgotten afterwards.
+/// Calls the closure with a temporary copy of a control group that has a short history.
 pub fn with_control(look: impl FnOnce(&mut Control)) {
     look(&mut CONTROL.with(Control::clone));
 }
 
-/// An entry of each kind.
+/// Returns one encoded cell log entry of each kind.
 pub fn cell_entries() -> Vec<Vec<u8>> {
     let (_, played) = cell_history();
     played
@@ -44,13 +45,13 @@ pub fn cell_entries() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// An entry of each kind.
+/// Returns one encoded control group log entry of each kind.
 pub fn control_entries() -> Vec<Vec<u8>> {
     let (_, played) = control_history();
     played.iter().map(wire::control::encode_entry).collect()
 }
 
-/// A cell, in one chunk and in small ones.
+/// Returns cell snapshots, each as a single chunk and as small chunks.
 pub fn cell_snapshots() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for cell in [Cell::new(domain::ids::CellId(1)), CELL.with(Cell::clone)] {
@@ -60,7 +61,7 @@ pub fn cell_snapshots() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A control group, likewise.
+/// Returns control group snapshots, each as a single chunk and as small chunks.
 pub fn control_snapshots() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for control in [Control::new(), CONTROL.with(Control::clone)] {
@@ -70,7 +71,8 @@ pub fn control_snapshots() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Every conversation of the history, in whatever phase it is.
+/// Returns every conversation of the sample history in its archive encoding, regardless of its
+/// phase.
 pub fn archived_conversations() -> Vec<Vec<u8>> {
     CELL.with(|cell| {
         let all = cell.state().conversations();
@@ -78,7 +80,7 @@ pub fn archived_conversations() -> Vec<Vec<u8>> {
     })
 }
 
-/// A message behind the byte that says which it is.
+/// Encodes a message, prefixed with the byte that selects its type.
 fn kind(kind: u8, message: &impl Message) -> Vec<u8> {
     [&[kind], &message.encode_to_vec()[..]].concat()
 }

@@ -1,12 +1,12 @@
-//! Mutations without an engine: the same number makes the same change.
-//! Promise: no randomness but the number's own.
-//! Not here: looking for inputs by coverage (`engine`).
+//! Deterministic input mutations for tests that run without the fuzzing engine.
+//!
+//! The same number always produces the same mutation. Coverage-guided fuzzing is in `engine`.
 
 use runtime::Random;
 
 use crate::INPUT_BYTES_MAX;
 
-/// Numbers that a length, a count or a place may not survive.
+/// Boundary values that are likely to break a length, count or offset.
 const EDGES: [u64; 8] = [
     0,
     1,
@@ -17,15 +17,15 @@ const EDGES: [u64; 8] = [
     u32::MAX as u64,
     u64::MAX,
 ];
-/// Changes of one input.
+/// Maximum number of changes applied to one input.
 const CHANGES_MAX: u64 = 4;
 
-/// A number in `0..bound`; 0 when `bound` is 0.
+/// Returns a random number in `0..bound`, or 0 if `bound` is 0.
 fn below(random: &Random, bound: usize) -> usize {
     random.below(bound as u64) as usize
 }
 
-/// The input that `number` makes of one of `seeds`.
+/// Returns a mutation of one of `seeds`, determined by `number`.
 #[must_use]
 pub fn mutated(seeds: &[Vec<u8>], number: u64) -> Vec<u8> {
     let random = Random::from_seed(number);
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_makes_the_same_input_each_time_and_numbers_make_different_ones() {
+    fn mutations_are_deterministic_and_varied() {
         let seeds = vec![b"one seed".to_vec(), b"another".to_vec()];
         let made: Vec<_> = (0..64).map(|number| mutated(&seeds, number)).collect();
         assert_eq!(made[7], mutated(&seeds, 7));

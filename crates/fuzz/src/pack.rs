@@ -1,13 +1,12 @@
-//! Packs: many inputs in one file, as the repository keeps them.
-//! Promise: what was packed is what is unpacked; a file that is cut or is no pack is refused.
-//! Not here: which inputs are kept (`run.sh`).
+//! The pack format, which stores many fuzz inputs in one file in the repository.
 //!
-//! A pack is `MAGIC`, then inputs one after another, each behind its length in four little-endian bytes.
+//! A pack is `MAGIC` followed by the inputs, each prefixed with its length as four little-endian
+//! bytes. Truncated or foreign files are rejected. `run.sh` decides which inputs to save.
 
-/// How a pack begins; no text does, so that nothing takes it for one.
+/// The first bytes of a pack. They are not valid UTF-8, so tools do not mistake a pack for text.
 const MAGIC: &[u8] = b"\xffinputs\x01";
 
-/// The pack of `inputs`.
+/// Encodes `inputs` as a pack.
 #[must_use]
 pub fn pack(inputs: &[Vec<u8>]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
@@ -18,7 +17,7 @@ pub fn pack(inputs: &[Vec<u8>]) -> Vec<u8> {
     out
 }
 
-/// The inputs of a pack; `None` for what is none.
+/// Decodes a pack. Returns `None` if it is invalid.
 #[must_use]
 pub fn unpack(pack: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut rest = pack.strip_prefix(MAGIC)?;
@@ -37,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_packed_comes_back_and_a_cut_is_refused() {
+    fn pack_round_trips_and_rejects_truncation() {
         let inputs = vec![b"one".to_vec(), Vec::new(), vec![0; 300]];
         let packed = pack(&inputs);
         assert_eq!(unpack(&packed), Some(inputs));

@@ -1,6 +1,7 @@
-//! What replicas of a group say to each other.
-//! Promise: see the crate; what was read is written again with the same meaning.
-//! Not here: streams of frames (`raft::transport`), what openraft makes of them.
+//! Fuzzes the Raft messages that replicas exchange.
+//!
+//! Decoded messages must round-trip. Frame streams (`raft::transport`) and openraft's handling of
+//! the messages are not covered.
 
 use pb::raft::v1::exchange_request::Body as Call;
 use pb::raft::v1::exchange_response::Body as Answer;
@@ -8,7 +9,8 @@ use pb::raft::v1::{ExchangeRequest, ExchangeResponse};
 use prost::Message;
 use raft::wire;
 
-/// A frame between replicas: behind the first byte a request where it is even, else an answer.
+/// Fuzzes a Raft frame. It is decoded as a request if the first byte is even, and as a response
+/// otherwise.
 pub fn raft_frame(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first() else {
         return;
@@ -28,12 +30,12 @@ pub fn raft_frame(data: &[u8]) {
     }
 }
 
-/// Reads, writes, reads again: the second writing is the first.
+/// Decodes and encodes a message twice, and asserts that both encodings are equal.
 macro_rules! comes_back {
     ($message:expr, $from:path, $to:path) => {
         if let Ok(read) = $from($message) {
             let written = $to(&read);
-            let again = $from(written.clone()).expect("what was written can be read");
+            let again = $from(written.clone()).expect("encoded output must decode");
             assert_eq!($to(&again), written);
         }
     };

@@ -1,13 +1,15 @@
-//! Checksums made right again, so that a change reaches what lies behind them.
-//! Promise: bytes that are whole stay as they are; nothing but checksums is changed.
-//! Not here: what the bytes mean. The forms are those that `store` describes in `frame`, `snapshot` and
-//! `archive::pages`, and `node` in `spool`; a test holds this file against what they write.
+//! Recomputes the checksums of mutated inputs, so that the decoder gets past its checksum
+//! validation.
+//!
+//! Only checksums are modified, and valid input is left unchanged. The formats are defined by
+//! `storage` (in `frame`, `snapshot` and `archive::pages`) and by `spool`. A test checks this
+//! module against their output.
 
-/// Bytes of a file's head, of which the last eight are its checksum and padding.
+/// Size of a file header. Its last eight bytes are the checksum and padding.
 const FILE_HEAD_BYTES: usize = 32;
-/// Bytes before a frame's body.
+/// Size of a frame header.
 const FRAME_HEAD_BYTES: usize = 24;
-/// Where parts of a snapshot begin, and what stands before each.
+/// Size of a snapshot's file header. The following constants describe its part headers and footer.
 const SNAPSHOT_HEAD_BYTES: usize = 16;
 const PART_HEAD_BYTES: usize = 8;
 const FOOT_BYTES: usize = 56;
@@ -24,7 +26,7 @@ fn set(bytes: &mut [u8], at: usize, number: u32) {
     }
 }
 
-/// Seals a file of frames that begins with `heads` copies of its head.
+/// Recomputes the checksums of a framed file that starts with `heads` copies of its header.
 pub fn frames(file: &mut [u8], heads: usize) {
     let body_at = heads * FILE_HEAD_BYTES;
     for head in file.chunks_exact_mut(FILE_HEAD_BYTES).take(heads) {
@@ -47,7 +49,7 @@ pub fn frames(file: &mut [u8], heads: usize) {
     }
 }
 
-/// Seals a snapshot's file: its parts, its digest and its foot.
+/// Recomputes the part checksums, the digest and the footer checksum of a snapshot file.
 pub fn snapshot(file: &mut [u8]) {
     let Some(foot_at) = file.len().checked_sub(FOOT_BYTES) else {
         return;
@@ -72,7 +74,7 @@ pub fn snapshot(file: &mut [u8]) {
     set(file, foot_at + FOOT_CHECKED_BYTES, crc);
 }
 
-/// Seals a value of the archive's index.
+/// Recomputes the checksum of a value in the archive index.
 pub fn value(key: &[u8], value: &mut [u8]) {
     if let Some(body) = value.get(4..) {
         let crc = crc32c::crc32c_append(crc32c::crc32c(key), body);
@@ -80,7 +82,7 @@ pub fn value(key: &[u8], value: &mut [u8]) {
     }
 }
 
-/// Seals the file of a customer's message that a site keeps: the checksum stands before the message.
+/// Recomputes the checksum at the start of a spooled message file.
 pub fn message(file: &mut [u8]) {
     if let Some(body) = file.get(4..) {
         let crc = crc32c::crc32c(body);
@@ -88,7 +90,7 @@ pub fn message(file: &mut [u8]) {
     }
 }
 
-/// Seals an identity: its last line is the checksum of those before it.
+/// Recomputes the last line of an identity file, which is the checksum of the preceding lines.
 pub fn identity(text: &mut Vec<u8>) {
     const KEY: &[u8] = b"crc32c=";
     if let Some(at) = text.windows(KEY.len()).rposition(|window| window == KEY) {
@@ -102,14 +104,16 @@ pub fn identity(text: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
-    /// Seals the rest of each seed, behind its first byte, and compares.
+    /// Asserts that `seal` leaves each seed unchanged and updates the checksums of mutated copies.
+    /// The first byte of a seed is a mode flag and is skipped.
     fn stay(seeds: &[Vec<u8>], seal: impl Fn(&mut Vec<u8>)) {
         assert!(!seeds.is_empty());
         for seed in seeds {
             let mut sealed = seed[1..].to_vec();
             seal(&mut sealed);
-            assert_eq!(sealed, seed[1..], "what the product wrote is whole");
-            // A length that has changed is not mended: what it is of is no frame then.
+            assert_eq!(sealed, seed[1..], "valid input must be left unchanged");
+            // A mutation that hits a length field invalidates the frame, so not every mutation gets
+            // a new checksum.
             let mended = (1..8).filter(|eighth| {
                 let mut damaged = seed[1..].to_vec();
                 let at = damaged.len() * eighth / 8;
@@ -118,12 +122,12 @@ mod tests {
                 seal(&mut sealed);
                 sealed != damaged
             });
-            assert!(mended.count() >= 4, "a change is sealed");
+            assert!(mended.count() >= 4, "most mutations must get a new checksum");
         }
     }
 
     #[test]
-    fn what_the_product_writes_stays_as_it_is_and_a_change_is_sealed() {
+    fn valid_files_are_unchanged_and_mutations_get_new_checksums() {
         stay(&crate::wals::seeds(), |file| frames(file, 1));
         stay(&crate::snapshots::seeds(), |file| snapshot(file));
         stay(&crate::archived::file_seeds(), |file| frames(file, 2));

@@ -1,6 +1,7 @@
-//! Files of snapshots.
-//! Promise: see the crate; what is read whole is what was written.
-//! Not here: what the chunks hold (`machines`).
+//! Fuzzes snapshot files.
+//!
+//! A snapshot that is read without error must have all its chunks. The contents of the chunks are
+//! fuzzed in `state_machines`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ fn dir() -> &'static Path {
     Path::new("/snapshots")
 }
 
-/// A snapshot's file, its checksums made right where the first byte is odd.
+/// Fuzzes a snapshot file. Checksums are repaired if the first byte is odd.
 pub fn snapshot_file(data: &[u8]) {
     let Some((mode, file)) = data.split_first() else {
         return;
@@ -37,7 +38,7 @@ async fn read(file: &[u8]) {
     let Ok(current) = store.current(GROUP).await else {
         return;
     };
-    let snapshot = current.expect("the folder holds a file of the group");
+    let snapshot = current.expect("the directory contains a snapshot of the group");
     let mut reader = snapshot.reader();
     let (mut chunks, mut bytes) = (0, snapshot.meta().len());
     while let Ok(chunk) = reader.next_chunk().await {
@@ -45,17 +46,17 @@ async fn read(file: &[u8]) {
             assert_eq!(
                 chunks,
                 snapshot.chunks(),
-                "a whole snapshot has all its chunks"
+                "a complete snapshot must have all its chunks"
             );
             return;
         };
         chunks += 1;
         bytes += chunk.len();
-        assert!(bytes < file.len(), "chunks are no larger than their file");
+        assert!(bytes < file.len(), "chunks must not be larger than their file");
     }
 }
 
-/// A small snapshot as `store` writes it.
+/// Returns a small snapshot file written by `storage`.
 pub fn seeds() -> Vec<Vec<u8>> {
     let written = block_on(async {
         let disk = MemoryDisk::default();
@@ -73,6 +74,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let file = written
         .ok()
         .flatten()
-        .expect("a disk in memory takes a snapshot");
+        .expect("writing a snapshot to an in-memory disk cannot fail");
     vec![[&[1], &file[..]].concat()]
 }

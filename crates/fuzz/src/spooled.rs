@@ -1,6 +1,7 @@
-//! Files of customers' messages that a site keeps while it is cut off.
-//! Promise: see the crate; no file keeps a node from starting, and what is read is written again with the same meaning.
-//! Not here: sending messages on: then they are requests (`api_calls`).
+//! Fuzzes spool files, which store customer messages while a site is isolated.
+//!
+//! No file may prevent a node from starting, and decoded messages must round-trip. Delivered
+//! messages are ordinary requests, which are fuzzed in `api_calls`.
 
 use std::path::{Path, PathBuf};
 
@@ -16,12 +17,12 @@ fn dir() -> &'static Path {
     Path::new("/node")
 }
 
-/// Where the first message is kept.
+/// Returns the path of the first spooled message.
 fn first() -> PathBuf {
     dir().join("spool/00000000000000000001.message")
 }
 
-/// The file of a kept message, its checksum made right where the first byte is odd.
+/// Fuzzes a spooled message file. Its checksum is repaired if the first byte is odd.
 pub fn kept_message(data: &[u8]) {
     let Some((mode, file)) = data.split_first() else {
         return;
@@ -34,29 +35,30 @@ pub fn kept_message(data: &[u8]) {
         let disk = MemoryDisk::default();
         put(&disk, &first(), &file).await;
         let found = kept(&disk).await;
-        assert_eq!(disk.content(&first()), Some(file), "its file stays");
+        assert_eq!(disk.content(&first()), Some(file), "the file must not be modified");
         for message in found {
             let other = MemoryDisk::default();
             let shelf = Shelf::open(&env(&other), dir()).await;
-            let shelf = shelf.expect("there is nothing yet");
+            let shelf = shelf.expect("an empty spool must open");
             let again = shelf.keep(message.clone()).await;
-            again.expect("what was kept is kept again");
+            again.expect("a decoded message must be storable again");
             assert_eq!(kept(&other).await, [message]);
         }
     });
 }
 
-/// What a node keeps that starts on this disk.
+/// Returns the messages that a node would load from the spool on this disk.
 async fn kept(disk: &MemoryDisk) -> Vec<SpooledMessage> {
     let shelf = Shelf::open(&env(disk), dir()).await;
-    let shelf = shelf.expect("no file keeps a node from starting");
+    let shelf = shelf.expect("no spool file may prevent a node from starting");
     let customers = shelf.by_customer().into_iter().flatten();
     customers
         .map(|(_, message)| SpooledMessage::clone(&message))
         .collect()
 }
 
-/// The first words of a customer, and what another one says in a conversation, as `node` writes them.
+/// Returns spool files for a message that opens a conversation and for a message in an existing
+/// one.
 pub fn seeds() -> Vec<Vec<u8>> {
     let opening = OpenRequest {
         request_id: "7".to_owned(),
@@ -87,6 +89,6 @@ fn written(message: SpooledMessage) -> Vec<u8> {
         shelf.keep(message).await.ok()?;
         disk.content(&first())
     });
-    let file = file.expect("a disk in memory takes a message");
+    let file = file.expect("writing a message to an in-memory disk cannot fail");
     [&[1], &file[..]].concat()
 }

@@ -1,6 +1,7 @@
-//! Texts and first bytes: floor plan, configuration, identity, ids and tokens, the head of a connection.
-//! Promise: see the crate; what was read is written again with the same meaning.
-//! Not here: requests that carry them (`api_calls`).
+//! Fuzzes text formats and connection preambles: the routing configuration, node configuration,
+//! identity file, IDs and tokens.
+//!
+//! Parsed values must round-trip. Requests that contain these values are fuzzed in `api_calls`.
 
 use std::fmt::{Debug, Display};
 use std::path::Path;
@@ -20,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::ground::{block_on, env, put};
 use crate::seal;
 
-/// A floor plan as people write it.
+/// Fuzzes a routing configuration in TOML.
 pub fn floor_plan(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
@@ -36,7 +37,7 @@ pub fn floor_plan(data: &[u8]) {
             assert!(wire::floor::differences(Some(&plan), &plan).is_empty());
         }
         Err(faults) => {
-            assert!(!faults.is_empty(), "a refusal says why");
+            assert!(!faults.is_empty(), "a failure must report at least one error");
             assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
         }
     }
@@ -44,15 +45,15 @@ pub fn floor_plan(data: &[u8]) {
     if let Err(faults) = &sound {
         assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
     }
-    // As a node reads it: hours, time zones, patterns and phrases too.
+    // The node's parser also validates hours, time zones, patterns and phrases.
     match api::plan_changes::parse(text) {
-        Ok(plan) => assert_eq!(sound.as_ref(), Ok(&plan), "it judges no less"),
+        Ok(plan) => assert_eq!(sound.as_ref(), Ok(&plan), "the node's validation must be at least as strict"),
         Err(faults) => assert!(faults.iter().all(|fault| fault.line <= lines)),
     }
 }
 
-/// Layers of configuration, parted by zeros: the file, then variables and flags as `NAME=VALUE`; a flag's name has
-/// a dot.
+/// Fuzzes the node configuration. The input is NUL-separated: the file, then environment variables
+/// and flags as `NAME=VALUE`. Names that contain a dot are flags.
 pub fn config(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
@@ -73,7 +74,8 @@ pub fn config(data: &[u8]) {
     }
     match Layered::load(&sources) {
         Ok(layered) => {
-            // A name of the site is missed by whoever starts a node, not here.
+            // Problems such as a missing site name only matter when a node starts, so they are
+            // ignored here.
             drop(layered.config.problems());
             assert!(layered.changes(&layered.config).is_empty());
             assert_eq!(
@@ -81,11 +83,11 @@ pub fn config(data: &[u8]) {
                 Layered::of_program(Config::default()).values().len()
             );
         }
-        Err(faults) => assert!(!faults.is_empty(), "a refusal says why"),
+        Err(faults) => assert!(!faults.is_empty(), "a failure must report at least one error"),
     }
 }
 
-/// The file that says whose a data directory is, its checksum made right where the first byte is odd.
+/// Fuzzes the identity file of a data directory. Its checksum is repaired if the first byte is odd.
 pub fn identity(data: &[u8]) {
     let Some((mode, text)) = data.split_first() else {
         return;
@@ -101,30 +103,30 @@ pub fn identity(data: &[u8]) {
         let Ok(mut opened) = DataDir::open(&env(&disk), dir).await else {
             return;
         };
-        let found = opened.identity().cloned().expect("the file was there");
+        let found = opened.identity().cloned().expect("the identity file exists");
         let claimed = opened.claim(found).await;
         assert!(
             claimed.is_ok(),
-            "a directory is of whom it says: {claimed:?}"
+            "a directory must accept its own identity: {claimed:?}"
         );
     });
 }
 
-/// What is read is shown as it was written.
+/// Asserts that a parsed value displays as exactly the original text.
 fn shown_as_written<T: FromStr<Err: Debug> + Display>(text: &str) {
     if let Ok(id) = text.parse::<T>() {
         assert_eq!(id.to_string(), text);
     }
 }
 
-/// What is read is shown in its one form, which is read as the same.
+/// Asserts that a parsed value's canonical form parses to the same value.
 fn comes_back<T: FromStr<Err: Debug + PartialEq> + Display + PartialEq + Debug>(text: &str) {
     if let Ok(id) = text.parse::<T>() {
         assert_eq!(id.to_string().parse::<T>().as_ref(), Ok(&id));
     }
 }
 
-/// Ids, page tokens and trace parents in a request.
+/// Fuzzes the IDs, page tokens and trace parents that requests contain.
 pub fn tokens(data: &[u8]) {
     if let Some(token) = PageToken::from_bytes(data) {
         assert_eq!(token.to_bytes(), data);
@@ -164,24 +166,25 @@ pub fn tokens(data: &[u8]) {
     }
 }
 
-/// The first bytes of a connection between nodes.
+/// Fuzzes the preamble of a connection between nodes.
 pub fn connection_head(data: &[u8]) {
     block_on(async {
         let (mut far, near) = tokio::io::duplex(data.len().max(1));
-        far.write_all(data).await.expect("there is room for all");
+        far.write_all(data).await.expect("the pipe fits the whole input");
         drop(far);
         let mut conn: BoxConn = Box::new(near);
         if let Ok(purpose) = Purpose::of(&mut conn).await {
-            assert!(data.len() >= PURPOSE_BYTES, "{purpose:?} was said in full");
+            assert!(data.len() >= PURPOSE_BYTES, "{purpose:?} was accepted from a truncated preamble");
             let mut rest = Vec::new();
             let read = conn.read_to_end(&mut rest).await;
             assert!(read.is_ok());
-            assert_eq!(rest, data[PURPOSE_BYTES..], "what follows is left");
+            assert_eq!(rest, data[PURPOSE_BYTES..], "bytes after the preamble must remain unread");
         }
     });
 }
 
-/// What a plan has that is a language of its own.
+/// A routing configuration fragment with the fields that have their own syntax: hours, keywords and
+/// patterns.
 const HOURS_AND_WORDS: &str = r#"
 [hours.early]
 time_zone = "Europe/Berlin"
@@ -201,17 +204,19 @@ recent = { count = 2, within = "7d", topic = "refund" }
 queue = "desk"
 "#;
 
-/// The plan that is shipped, whole and in parts, and what it lacks.
+/// Returns the sample routing configuration, whole and by section, plus the features that it does
+/// not use.
 pub fn plan_seeds() -> Vec<Vec<u8>> {
     let sections = wire::floor::SAMPLE.split("\n\n");
     let all = sections.chain([wire::floor::SAMPLE, HOURS_AND_WORDS]);
     all.map(|part| part.as_bytes().to_vec()).collect()
 }
 
-/// The default file, and each layer over it.
+/// Returns the default configuration file, a small file, and the small file with variables and
+/// flags.
 pub fn config_seeds() -> Vec<Vec<u8>> {
     let small =
-        "[site]\nname = \"fra\"\n[log]\nlevel = \"info,raft=debug\"\n[telemetry]\nsample = 0.01\n";
+        "[site]\nname = \"fra\"\n[log]\nlevel = \"info,raft=debug\"\n[telemetry]\nsample_ratio = 0.01\n";
     let layers = "ANTIPHON_SITE_NAME=sha\0ANTIPHON_CLUSTER_JOIN=a:1,b:2\0limits.connections=7\0listen.admin=";
     vec![
         Config::default_toml().as_bytes().to_vec(),
@@ -220,7 +225,7 @@ pub fn config_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// An identity as `store` writes it.
+/// Returns an identity file written by `storage`.
 pub fn identity_seeds() -> Vec<Vec<u8>> {
     let dir = Path::new("/node");
     let text = block_on(async {
@@ -237,11 +242,11 @@ pub fn identity_seeds() -> Vec<Vec<u8>> {
         opened.claim(identity).await.ok()?;
         disk.content(&dir.join("identity"))
     });
-    let text = text.expect("a disk in memory takes an identity");
+    let text = text.expect("writing an identity to an in-memory disk cannot fail");
     vec![[&[1], &text[..]].concat()]
 }
 
-/// One of each.
+/// Returns one ID or token of each kind.
 pub fn token_seeds() -> Vec<Vec<u8>> {
     let texts = [
         "c1-1234",
@@ -256,7 +261,7 @@ pub fn token_seeds() -> Vec<Vec<u8>> {
     texts.map(|text| text.as_bytes().to_vec()).to_vec()
 }
 
-/// Both purposes, and what else comes to such a port.
+/// Returns both valid preambles, and HTTP requests that may reach the peer port by mistake.
 pub fn head_seeds() -> Vec<Vec<u8>> {
     vec![
         b"antiphon\0\0\0\x01\0\0\0\x01rest".to_vec(),

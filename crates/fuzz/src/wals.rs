@@ -1,6 +1,7 @@
-//! Files of the log and of the journal.
-//! Promise: see the crate; a log that opens is read, closed and opened again with the same content.
-//! Not here: what entries hold (`machines`).
+//! Fuzzes the segment files of the write-ahead log and the journal.
+//!
+//! A log that opens successfully must have the same content after it is closed and reopened. The
+//! contents of entries are fuzzed in `state_machines`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,9 +13,9 @@ use store::{EntryId, GroupId, LogScan, Record, Wal, WalOptions, journal_dir, rea
 use crate::ground::{block_on, env, put, settle};
 use crate::{made, seal};
 
-/// Bytes of a segment here: a few frames of a seed.
+/// The segment size for these targets, enough for the few frames of a seed.
 const SEGMENT_BYTES: u64 = 4_096;
-/// Bytes read back of a group's log at once.
+/// Maximum number of bytes read from a group's log in one call.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 fn dir() -> &'static Path {
@@ -32,8 +33,8 @@ fn options() -> WalOptions {
     }
 }
 
-/// The file of an input: its checksums made right where the first byte is odd, zeros behind it where its
-/// second bit is set, as in a segment that is not full.
+/// Builds a segment file from an input. In the first byte, bit 0 enables checksum repair, and bit 1
+/// pads the file with zeros like a partly filled segment.
 fn file(data: &[u8]) -> Vec<u8> {
     let Some((mode, file)) = data.split_first() else {
         return Vec::new();
@@ -48,7 +49,7 @@ fn file(data: &[u8]) -> Vec<u8> {
     file
 }
 
-/// A segment read as it stands.
+/// Fuzzes a read-only scan of a segment.
 pub fn wal_scan(data: &[u8]) {
     let file = file(data);
     block_on(async {
@@ -61,17 +62,17 @@ pub fn wal_scan(data: &[u8]) {
         while let Ok(true) = scan.next_segment(&mut |_, _, _| found += 1).await {}
         assert!(
             found * 24 <= file.len(),
-            "each thing that is found has a frame"
+            "each scanned item must have its own frame"
         );
         assert_eq!(
             disk.content(&segment()),
             Some(file),
-            "nothing on disk is changed"
+            "a scan must not modify the disk"
         );
     });
 }
 
-/// All that a log says of one group.
+/// The complete log state of one group.
 #[derive(Debug, PartialEq)]
 struct Held {
     group: GroupId,
@@ -80,7 +81,7 @@ struct Held {
     records: Vec<Record>,
 }
 
-/// A segment that a log begins with, opened to go on.
+/// Fuzzes opening a log from a segment, as a node does at startup.
 pub fn wal_open(data: &[u8]) {
     let file = file(data);
     block_on(async {
@@ -92,8 +93,8 @@ pub fn wal_open(data: &[u8]) {
         let disk = disk.crash(&Unsynced::Kept);
         let second = held(&disk)
             .await
-            .expect("a log that was opened opens again");
-        assert_eq!(first, second, "opening changes nothing of what a log holds");
+            .expect("a log that opened once must reopen");
+        assert_eq!(first, second, "reopening must not change the log's content");
     });
 }
 
@@ -129,7 +130,7 @@ async fn held(disk: &MemoryDisk) -> Option<Vec<Held>> {
     Some(all)
 }
 
-/// A segment in the journal.
+/// Fuzzes a journal segment.
 pub fn wal_journal(data: &[u8]) {
     let file = file(data);
     block_on(async {
@@ -137,19 +138,19 @@ pub fn wal_journal(data: &[u8]) {
         let path = journal_dir(dir()).join("2026-01-01-0000000001.wal");
         put(&disk, &path, &file).await;
         let read = read_journal(Arc::new(disk), dir()).await;
-        let content = read.expect("damage never ends the reading");
+        let content = read.expect("corruption must not abort reading the journal");
         assert_eq!((content.segments, content.bytes), (1, file.len() as u64));
         for group in content.groups {
             assert!(group.indexes.start() <= group.indexes.end());
             assert!(
                 group.entries * 64 <= file.len() as u64,
-                "each entry has a frame"
+                "each entry must have its own frame"
             );
         }
     });
 }
 
-/// Logs with every kind of frame, as `store` writes them.
+/// Returns a segment with every kind of frame, written by `storage`.
 pub fn seeds() -> Vec<Vec<u8>> {
     let entry = |index: u64, payload: Bytes| Record {
         term: 1 + index / 3,
@@ -179,7 +180,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         settle().await;
         disk.content(&segment())
     });
-    let mut file = whole.expect("a disk in memory takes a log");
+    let mut file = whole.expect("writing a log to an in-memory disk cannot fail");
     let used = file
         .iter()
         .rposition(|byte| *byte != 0)

@@ -1,6 +1,6 @@
-//! Every target over its seeds, over what earlier runs of the engine kept, and over mutations of both.
-//! Promise: the same inputs at every run, in seconds.
-//! Not here: looking for new inputs (`engine`).
+//! Runs every fuzz target on its seeds, its saved corpus, and mutations of both.
+//!
+//! The inputs are deterministic, and the tests finish in seconds. New inputs are found by `engine`.
 
 use std::path::Path;
 
@@ -8,31 +8,31 @@ use fuzz::mutate::mutated;
 use fuzz::pack::unpack;
 use fuzz::{TARGETS, Target};
 
-/// Mutations of each target. All targets take some seconds together.
+/// Number of mutations per target, chosen so that all targets together take a few seconds.
 const MUTATIONS: u64 = 400;
 
-/// What the engine kept of a target, and what has ever broken it.
+/// Returns the saved corpus of a target and all inputs that have ever failed it.
 fn kept(target: &Target) -> Vec<Vec<u8>> {
     let name = target.name;
     let packs = [format!("{name}.pack"), format!("{name}.broke.pack")];
     packs.iter().flat_map(|pack| inputs(pack)).collect()
 }
 
-/// The inputs of a pack; none before it is made.
+/// Returns the inputs in a pack file, or none if the file does not exist.
 fn inputs(name: &str) -> Vec<Vec<u8>> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     match std::fs::read(folder.join(name)) {
-        Ok(pack) => unpack(&pack).expect("a pack of the repository is whole"),
+        Ok(pack) => unpack(&pack).expect("checked-in packs are valid"),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(error) => panic!("{name} cannot be read: {error}"),
     }
 }
 
 #[test]
-fn no_seed_no_kept_input_and_no_mutation_of_them_breaks_a_claim() {
+fn seeds_corpus_and_mutations_pass_all_targets() {
     for target in TARGETS {
         let mut inputs = (target.seeds)();
-        assert!(!inputs.is_empty(), "{} has a seed", target.name);
+        assert!(!inputs.is_empty(), "{} has no seeds", target.name);
         inputs.extend(kept(target));
         inputs.iter().for_each(|input| (target.run)(input));
         (0..MUTATIONS).for_each(|number| (target.run)(&mutated(&inputs, number)));
@@ -40,7 +40,7 @@ fn no_seed_no_kept_input_and_no_mutation_of_them_breaks_a_claim() {
 }
 
 #[test]
-fn no_input_is_too_short_for_a_target() {
+fn targets_handle_very_short_inputs() {
     for target in TARGETS {
         for input in [&[][..], &[0], &[1], &[0xff], &[0; 64]] {
             (target.run)(input);

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Stands in the place of the engine where `run.sh` is tested: looks for nothing, says what SAYS has, finds an input that breaks
-# a claim where BREAKS is set, and notes in the file PACKED into which packs it was asked to put inputs.
+# A fake fuzzing engine for testing `run.sh`. It prints $SAYS instead of fuzzing, creates a failing
+# input if $BREAKS is set, and appends the name of each pack that it should write to the file $PACKED.
 words="$*"
 case "$words" in
 *--pack=* | *--add=*) echo "${words##*--into=}" >>"$PACKED" ;;

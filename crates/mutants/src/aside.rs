@@ -1,26 +1,27 @@
-//! What a planted bug needs at hand where the program itself has no use for it.
-//! Promise: without the feature `planted` nothing is kept, and nothing of it is in the program.
-//! Not here: which bug needs what (the crates that ask `planted`).
+//! Storage for state that only a mutant needs.
+//!
+//! Without the `planted` feature, `MutantState` is zero-sized and stores nothing, so it adds no
+//! cost to production builds.
 
 #[cfg(not(feature = "planted"))]
 use std::marker::PhantomData;
 
-/// Something kept for a planted bug.
+/// An optional value that is stored only for use by a mutant.
 #[cfg(feature = "planted")]
 pub struct Aside<T>(Option<T>);
 
-/// Something kept for a planted bug: nothing, in this build.
+/// A zero-sized placeholder for a value that only a mutant would use.
 #[cfg(not(feature = "planted"))]
 pub struct Aside<T>(PhantomData<fn() -> T>);
 
 #[cfg(feature = "planted")]
 impl<T> Aside<T> {
-    /// Keeps it.
+    /// Calls `make` and stores the result, replacing any previous value.
     pub fn put(&mut self, made: impl FnOnce() -> T) {
         self.0 = Some(made());
     }
 
-    /// What is kept.
+    /// Returns the stored value, if any.
     #[must_use]
     pub fn get(&self) -> Option<&T> {
         self.0.as_ref()
@@ -29,11 +30,11 @@ impl<T> Aside<T> {
 
 #[cfg(not(feature = "planted"))]
 impl<T> Aside<T> {
-    /// Keeps nothing, in this build.
+    /// Does nothing, because mutants are disabled in this build.
     #[inline(always)]
     pub fn put(&mut self, _made: impl FnOnce() -> T) {}
 
-    /// Nothing, in this build.
+    /// Always returns `None`, because mutants are disabled in this build.
     #[inline(always)]
     #[must_use]
     pub const fn get(&self) -> Option<&T> {

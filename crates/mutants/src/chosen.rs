@@ -1,6 +1,7 @@
-//! The one bug of this process.
-//! Promise: chosen at most once, before anything runs; none until then.
-//! Not here: a process that has several runs, or runs without a bug beside one with it.
+//! Tracks which mutant is enabled in this process.
+//!
+//! At most one mutant can be enabled, and it must be enabled before the simulation starts. The
+//! choice is process-wide, so one process cannot mix runs with different mutants or with none.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -8,25 +9,25 @@ use std::sync::OnceLock;
 
 use super::Mutant;
 
-/// A process is one run of the simulation: what all its nodes are made of has the bug.
+/// The enabled mutant. A process hosts one simulation run, and the mutant affects all of its nodes.
 static CHOSEN: OnceLock<Mutant> = OnceLock::new();
 
-/// Another bug was planted in this process before.
+/// The error returned when a mutant has already been enabled in this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Refused;
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this process has a planted bug already")
+        f.write_str("a mutant is already enabled in this process")
     }
 }
 
 impl std::error::Error for Refused {}
 
-/// Plants a bug in this process.
+/// Enables `mutant` for the rest of the process's lifetime.
 ///
 /// # Errors
-/// When there is one already.
+/// Fails if a mutant is already enabled.
 pub fn plant(mutant: Mutant) -> Result<(), Refused> {
     CHOSEN.set(mutant).map_err(|_| Refused)
 }
@@ -35,7 +36,7 @@ pub(crate) fn is(mutant: Mutant) -> bool {
     CHOSEN.get() == Some(&mutant)
 }
 
-/// The first of `many` things as a hash set has them, which is another one for each set.
+/// Returns the first index that a `HashSet` of `0..count` yields, which varies from call to call.
 #[must_use]
 pub fn first_by_hash(many: usize) -> usize {
     let set: HashSet<usize> = (0..many).collect();
@@ -48,7 +49,7 @@ mod tests {
     use crate::planted;
 
     #[test]
-    fn a_process_has_one_bug_and_keeps_it() {
+    fn only_one_mutant_can_be_enabled_per_process() {
         assert!(!planted(Mutant::TwoOffers));
         assert_eq!(plant(Mutant::TwoOffers), Ok(()));
         assert_eq!(plant(Mutant::OpenTwice), Err(Refused));

@@ -1,7 +1,11 @@
-//! Bugs that are planted on purpose, to see that the simulation finds them.
-//! Promise: without the feature `planted` every one of them is a constant `false`, and nothing of it is in the
-//! program; with it, one process has at most one.
-//! Not here: where each would be (the crates that ask `planted`), finding them (`sim`).
+//! Mutants: deliberate bugs used to verify that the simulation detects real failures.
+//!
+//! Production code guards each bug with a call to `mutant_enabled`. Without the `planted` feature
+//! that call is a constant `false`, so the bug is compiled out. With the feature, each process can
+//! enable at most one mutant.
+//!
+//! `ALL` lists every `Mutant` with the invariant that it violates. The bugs themselves are in the
+//! crates that they affect, and the `sim` crate is responsible for detecting them.
 
 mod aside;
 #[cfg(feature = "planted")]
@@ -16,17 +20,17 @@ pub use aside::Aside;
 pub use chosen::{Refused, first_by_hash, plant};
 pub use list::{ALL, Bug, Mutant};
 
-/// Whether this build can have a bug planted at all.
+/// Whether this build supports enabling a mutant.
 pub const CAN_BE_PLANTED: bool = cfg!(feature = "planted");
 
-/// Whether this bug is the one that the process was started with.
+/// Returns true if `mutant` is enabled in this process.
 #[cfg(feature = "planted")]
 #[must_use]
 pub fn planted(mutant: Mutant) -> bool {
     chosen::is(mutant)
 }
 
-/// Whether this bug is the one that the process was started with: never, in this build.
+/// Always returns false, because mutants are disabled in this build.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]
 #[must_use]
@@ -34,7 +38,7 @@ pub const fn planted(_mutant: Mutant) -> bool {
     false
 }
 
-/// One of `many` things in the order of a hash set: always the first, in this build.
+/// Always returns 0. With mutants compiled in, this returns an index that depends on hash order.
 #[cfg(not(feature = "planted"))]
 #[must_use]
 pub const fn first_by_hash(_many: usize) -> usize {
@@ -42,11 +46,11 @@ pub const fn first_by_hash(_many: usize) -> usize {
 }
 
 impl Mutant {
-    /// What is known of it.
+    /// Returns this mutant's name and the invariant that it violates.
     #[must_use]
     pub fn bug(self) -> &'static Bug {
         let known = ALL.iter().find(|bug| bug.mutant == self);
-        known.expect("the list has a row for each, as its test says")
+        known.expect("every mutant has an entry in ALL")
     }
 }
 
@@ -56,13 +60,13 @@ impl fmt::Display for Mutant {
     }
 }
 
-/// No bug has this name.
+/// The error returned when parsing a name that matches no mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown(pub String);
 
 impl fmt::Display for Unknown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no planted bug is called {}", self.0)
+        write!(f, "unknown mutant: {}", self.0)
     }
 }
 
@@ -86,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_is_its_own_in_kebab_case_and_is_read_back() {
+    fn names_are_unique_kebab_case_and_round_trip() {
         let names: BTreeSet<&str> = ALL.iter().map(|bug| bug.name).collect();
         assert_eq!(names.len(), ALL.len());
         for bug in ALL {
@@ -104,7 +108,7 @@ mod tests {
 
     #[cfg(not(feature = "planted"))]
     #[test]
-    fn nothing_is_planted_without_the_feature() {
+    fn no_mutant_is_enabled_without_the_feature() {
         const NEVER: bool = planted(Mutant::AckBeforeSync);
         const { assert!(!NEVER) };
         assert!(ALL.iter().all(|bug| !planted(bug.mutant)));

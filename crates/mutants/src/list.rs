@@ -1,24 +1,31 @@
-//! The list of planted bugs: its name, what it does and which promise that breaks.
-//! Promise: one row for each; a name stays, because the table of what was found names it.
-//! Not here: the bugs themselves.
+//! The list of mutants, with each one's name, effect and the invariant that it violates.
+//!
+//! Names must remain stable because the table of detection results refers to them. The bugs
+//! themselves are in the crates that they affect.
 
-/// What is known of a planted bug.
+/// Metadata about a mutant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bug {
-    /// Which.
+    /// The mutant that this entry describes.
     pub mutant: Mutant,
-    /// Its name in kebab-case.
+    /// The mutant's command-line name, in kebab-case.
     pub name: &'static str,
-    /// The promise that it breaks.
+    /// The invariant that the mutant violates.
     pub breaks: &'static str,
 }
 
 impl Bug {
-    /// Minutes of faults that a run needs to meet it. What has ended rests for ten minutes before it is archived; a flip
-    /// in the log of a node, or a leader that stands still while others write, comes once in some minutes, as does a node
-    /// that leads again, the end of all nodes at once, a node that starts again after another floor plan, or a plan by which a
-    /// site's agents work for another company; a site that joins late has its customers after three; who leaves is missed where
-    /// a leader has served in peace for half a minute.
+    /// Returns how many minutes of fault injection a simulation run needs to trigger this mutant.
+    ///
+    /// Most mutants need two minutes. The others depend on slow or rare events:
+    ///
+    /// - A closed conversation is archived only after ten minutes.
+    /// - Some faults occur only once every few minutes: a bit flip in a node's log, a leader that
+    ///   freezes while other nodes write, a former leader being reelected, all nodes crashing
+    ///   together, a restart after a routing configuration change, or a configuration that makes a
+    ///   site's agents outsourced.
+    /// - A site that joins late receives its customers after three minutes.
+    /// - A customer's departure is missed only after a leader has run undisturbed for 30 seconds.
     #[must_use]
     pub fn minutes(&self) -> u32 {
         match self.mutant {
@@ -35,9 +42,11 @@ impl Bug {
         }
     }
 
-    /// The faults that a run needs to meet it, by the names that the simulation gives them; `all` where it does among all of
-    /// them. A leader that is gone before others know what it has committed, while its heir lacks that, comes about by one kind
-    /// of fault, which is one of some thirty.
+    /// Returns the name of the simulation fault that triggers this mutant, or `all` if the full mix
+    /// of faults is enough.
+    ///
+    /// `VoteByCommitted` needs a leader to fail before the others learn what it committed, while
+    /// its successor lacks those entries. Only one of about 30 fault kinds causes this.
     #[must_use]
     pub fn faults(&self) -> &'static str {
         match self.mutant {
@@ -47,16 +56,16 @@ impl Bug {
     }
 }
 
-/// Writes the enum and its list from one row each: the variant, its name, the promise that it breaks.
+/// Generates `Mutant` and `ALL` from one row per mutant: variant, name and violated invariant.
 macro_rules! mutants {
     ($($(#[$doc:meta])* $variant:ident = $name:literal breaks $breaks:literal;)*) => {
-        /// A planted bug.
+        /// A deliberate bug that the simulation is expected to detect.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant {
             $($(#[$doc])* $variant,)*
         }
 
-        /// Every planted bug.
+        /// Metadata for every mutant.
         pub const ALL: &[Bug] = &[
             $(Bug { mutant: Mutant::$variant, name: $name, breaks: $breaks },)*
         ];
@@ -64,223 +73,228 @@ macro_rules! mutants {
 }
 
 mutants! {
-    /// The log answers a batch before it is written and synced.
+    /// The log acknowledges a batch before it is written and synced.
     AckBeforeSync = "ack-before-sync"
-        breaks "an acknowledged message is never lost, whatever loses power";
-    /// A vote is answered and never written.
+        breaks "an acknowledged message survives any power loss";
+    /// A vote is granted but never persisted.
     VoteNotKept = "vote-not-kept"
-        breaks "one leader in a term";
-    /// A voter compares a candidate's log with what it knows to be committed, and not with all that it has.
+        breaks "each term has at most one leader";
+    /// A voter compares a candidate's log with its committed entries instead of its whole log.
     VoteByCommitted = "vote-by-committed"
-        breaks "who is elected has everything that was committed";
-    /// A process leads on in the term in which an earlier one of its node led.
+        breaks "an elected leader has every committed entry";
+    /// A restarted node resumes leadership in the term in which it led before the restart.
     LeadsOnAfterRestart = "leads-on-after-restart"
-        breaks "one leader in a term, and one life of it";
-    /// The hash chain of a log does not cover the terms of its entries.
+        breaks "each term has at most one leader, and leadership ends at a restart";
+    /// The log's hash chain does not cover entry terms.
     ChainWithoutTerm = "chain-without-term"
-        breaks "logs with the same chain have the same entries";
-    /// A leader takes an append that was sent for one that was answered.
+        breaks "logs with the same hash chain have the same entries";
+    /// The leader treats an append that it sent as acknowledged.
     CommitWithoutQuorum = "commit-without-quorum"
-        breaks "what is committed is on a quorum";
-    /// The log answers what it never writes.
+        breaks "a committed entry is stored on a quorum";
+    /// The log acknowledges entries that it never writes.
     AckWithoutWrite = "ack-without-write"
-        breaks "what a log has answered is on its disk";
-    /// A node that lost its disk joins under its old name and is given its old id.
+        breaks "an entry that the log acknowledged is on disk";
+    /// A node that lost its disk rejoins under its old name and receives its old ID.
     ReuseIdWithEmptyDisk = "reuse-id-with-empty-disk"
-        breaks "a node that lost its disk never votes again under its id";
-    /// A damaged batch that was synced is cut off as if it were a torn tail.
+        breaks "a node that lost its disk never votes again under its old ID";
+    /// A synced but corrupt batch is truncated as if it were a torn write.
     CutCoveredTail = "cut-covered-tail"
-        breaks "what was synced is never thrown away in silence";
-    /// The log is purged one entry further than the snapshot reaches.
+        breaks "synced data is never silently discarded";
+    /// The log is purged one entry beyond the end of the snapshot.
     PurgeOneTooMany = "purge-one-too-many"
-        breaks "snapshot and log together hold everything";
-    /// A snapshot becomes the current one without having been synced.
+        breaks "the snapshot and the log together contain every entry";
+    /// A snapshot becomes current without being synced.
     SnapshotNotSynced = "snapshot-not-synced"
-        breaks "a log is purged only behind a durable snapshot";
-    /// A snapshot claims the last entry of the log, which may not be applied yet.
+        breaks "the log is purged only up to a durable snapshot";
+    /// A snapshot is labeled with the last log entry, which may not have been applied yet.
     SnapshotMissesLastEntry = "snapshot-misses-last-entry"
-        breaks "every state is what the entries make";
-    /// A received snapshot is kept and noted, and the machine goes on from its old state.
+        breaks "a replica's state equals the result of applying its log";
+    /// A received snapshot is stored and recorded, but the state machine keeps its old state.
     SnapshotWithoutState = "snapshot-without-state"
-        breaks "every state is what the entries make";
-    /// The tables of remembered requests are not written into snapshots.
+        breaks "a replica's state equals the result of applying its log";
+    /// The idempotency tables are not written to snapshots.
     DropDedupFromSnapshot = "drop-dedup-from-snapshot"
-        breaks "a request id is answered once, also after a snapshot";
-    /// The tables of remembered requests are not read from snapshots.
+        breaks "a request ID takes effect once, even after a snapshot";
+    /// The idempotency tables are not restored from snapshots.
     ForgetDedupAfterSnapshot = "forget-dedup-after-snapshot"
-        breaks "a request id is answered once, also after a snapshot";
-    /// After a snapshot was installed its last entry is applied once more.
+        breaks "a request ID takes effect once, even after a snapshot";
+    /// After a snapshot is installed, an entry is applied twice.
     ApplyTwice = "apply-twice"
-        breaks "each entry is applied once";
-    /// The log of a leader takes what was proposed in an earlier term of the same node.
+        breaks "each entry is applied exactly once";
+    /// The leader appends a proposal that the same node received in an earlier term.
     ProposeWithoutLeader = "propose-without-leader"
-        breaks "a proposal enters the log in its own term or never";
-    /// A leader serves without a first entry of its own.
+        breaks "a proposal is appended in its own term or not at all";
+    /// The leader serves requests before it has applied an entry of its own term.
     ServeBeforeBarrier = "serve-before-barrier"
-        breaks "nothing is served before the leader's first entry is applied";
-    /// A read is answered without asking a quorum.
+        breaks "no request is served before the leader's first entry is applied";
+    /// A read is served without confirming leadership with a quorum.
     ReadWithoutQuorum = "read-without-quorum"
-        breaks "a read sees everything that was acknowledged before it";
-    /// A node answers reads from its replica, whoever leads.
+        breaks "a read sees every write that was acknowledged before it";
+    /// A node serves reads from its local replica even if it is not the leader.
     ReadAtFollower = "read-at-follower"
-        breaks "a read sees everything that was acknowledged before it";
-    /// A node lists conversations from its replica, whoever leads.
+        breaks "a read sees every write that was acknowledged before it";
+    /// A node lists conversations from its local replica even if it is not the leader.
     ListAtFollower = "list-at-follower"
-        breaks "a list shows everything that was acknowledged before it was asked for";
-    /// A node that does not serve takes acts all the same.
+        breaks "a listing includes every write that was acknowledged before the request";
+    /// A node that is not serving as leader still accepts forwarded actions.
     ForwardUnfenced = "forward-unfenced"
-        breaks "a stale leader, asked by another node, refuses";
-    /// A command that was appended without an answer is refused.
+        breaks "a stale leader rejects forwarded requests";
+    /// An appended command whose outcome is unknown is reported as refused.
     RefuseAppended = "refuse-appended"
-        breaks "a refusal is final";
-    /// A client is told that an unknown outcome is a definite no.
+        breaks "a refused request never takes effect";
+    /// An unknown outcome is reported to the client as a definite refusal.
     UnknownToldAsRefused = "unknown-told-as-refused"
-        breaks "a refusal is final";
-    /// The SDK gives a message another request id when it sends it again.
+        breaks "a refused request never takes effect";
+    /// The SDK uses a new request ID when it retries a message.
     NewIdOnRetry = "new-id-on-retry"
-        breaks "a call that is retried keeps its request id";
-    /// A copy of a message is told another place than the message has.
+        breaks "a retried call keeps its request ID";
+    /// The response to a duplicate message has a different sequence number than the original.
     AnswerDiffers = "answer-differs"
-        breaks "the same request id gets the first answer";
-    /// The ids of messages are not compared.
+        breaks "a repeated request ID returns the original response";
+    /// Messages are not deduplicated by message ID.
     ForgetMessageIds = "forget-message-ids"
-        breaks "a message is stored once";
-    /// The tables of remembered requests are not looked into.
+        breaks "a message is stored exactly once";
+    /// The idempotency tables are never consulted.
     ForgetRequests = "forget-requests"
-        breaks "a request id is answered once";
-    /// The SDK resumes a stream from one item too early and shows that one again.
+        breaks "a request ID takes effect once";
+    /// The SDK resumes a stream one item too early and delivers that item again.
     ResumeOffByOne = "resume-off-by-one"
-        breaks "a stream has neither gap nor repeat";
-    /// An actor rests as soon as its customer's last stream has gone, and has not told the machine so.
+        breaks "a stream has no gaps or duplicates";
+    /// An actor passivates as soon as the customer's last stream closes, without reporting the
+    /// disconnect to the state machine.
     PassivateWithUnsentOutput = "passivate-with-unsent-output"
-        breaks "who has left is known to be gone";
-    /// A leader tells other cells nothing of the claims that began before it.
+        breaks "a customer who leaves is recorded as gone";
+    /// A new leader does not notify other cells about remote agent requests that predate it.
     EffectLostOnLeaderChange = "effect-lost-on-leader-change"
-        breaks "every claim settles, whoever leads";
-    /// A leader's start gives no lease and no offer its full period again.
+        breaks "every remote agent request is eventually released, across leader changes";
+    /// A new leader does not renew leases and offers for their full duration.
     LeaderRenewsNothing = "leader-renews-nothing"
-        breaks "nobody misses an offer by our outage";
-    /// An offer that lapses counts as missed although a leader has started since it was made.
+        breaks "a server outage never counts as a missed offer";
+    /// An expired offer counts as missed even though the leader changed after it was made.
     MissedThroughOutage = "missed-through-outage"
-        breaks "nobody misses an offer by our outage";
-    /// An offer takes no units.
+        breaks "a server outage never counts as a missed offer";
+    /// An offer reserves no capacity units.
     OfferWithoutUnits = "offer-without-units"
-        breaks "units are taken at the offer";
-    /// After-contact work takes no units.
+        breaks "capacity units are reserved when the offer is made";
+    /// Wrap-up uses no capacity units.
     WrapUpWithoutUnits = "wrap-up-without-units"
-        breaks "units are held through wrap-up";
-    /// An agent's capacity is not looked at.
+        breaks "capacity units remain in use during wrap-up";
+    /// An agent's capacity is not checked.
     CapacityIgnored = "capacity-ignored"
-        breaks "units in use are within the capacity";
-    /// A site's contract with outsourcers is not looked at.
+        breaks "units in use never exceed the agent's capacity";
+    /// A site's outsourcing contract is not checked.
     ContractIgnored = "contract-ignored"
-        breaks "outsourcers have no more conversations than their contract allows";
-    /// A conversation is offered twice at once.
+        breaks "outsourcers never handle more conversations than their contract allows";
+    /// A conversation is offered to two agents at the same time.
     TwoOffers = "two-offers"
         breaks "a conversation has at most one offer";
-    /// An agent out of reach is offered work.
+    /// An unreachable agent receives offers.
     OfferToLost = "offer-to-lost"
-        breaks "a pending offer names an agent who is there";
-    /// An agent who declined is offered the same again at once.
+        breaks "a pending offer belongs to a reachable agent";
+    /// An agent who declined a conversation is immediately offered it again.
     DeclineForgotten = "decline-forgotten"
-        breaks "whoever declined is passed over for a while";
-    /// The youngest of a line is served first.
+        breaks "an agent who declined is skipped for a while";
+    /// The newest conversation in a queue is served first.
     YoungestFirst = "youngest-first"
-        breaks "overtakes are within the bound";
-    /// What goes back to its line is as old as that moment.
+        breaks "a waiting conversation is overtaken only within the allowed bound";
+    /// A requeued conversation loses its original enqueue time.
     RequeueNewAge = "requeue-new-age"
-        breaks "no fault moves a place in line back";
-    /// Nobody looks for work for an agent who has come back.
+        breaks "no fault costs a conversation its queue position";
+    /// Matching does not run for an agent who becomes available again.
     IdleBesideWork = "idle-beside-work"
-        breaks "no free eligible agent beside offerable work";
-    /// More matching is due for ever.
+        breaks "no eligible agent is idle while work could be offered";
+    /// Matching always reports that more work is pending.
     MatchingNeverEnds = "matching-never-ends"
-        breaks "matching ends in as many steps as it needs";
-    /// A queue that a supervisor has paused goes on.
+        breaks "matching terminates once it has no more work";
+    /// A queue that a supervisor paused continues to make offers.
     PauseForgotten = "pause-forgotten"
-        breaks "a paused queue offers nothing";
+        breaks "a paused queue makes no offers";
     /// A deadline fires twice.
     DeadlineTwice = "deadline-twice"
-        breaks "every deadline fires once";
-    /// The deadline of an offer is not noted.
+        breaks "every deadline fires exactly once";
+    /// The deadline of an offer is never scheduled.
     DeadlineNever = "deadline-never"
         breaks "every deadline fires";
-    /// A leader never proposes that deadlines fire.
+    /// The leader never proposes the ticks that fire deadlines.
     TickNever = "tick-never"
         breaks "every deadline fires";
-    /// A leader's start lets all offers lapse.
+    /// A new leader expires all pending offers.
     LeaderExpiresOffers = "leader-expires-offers"
-        breaks "nobody misses an offer by our outage";
-    /// An agent speaks with an owner epoch of before.
+        breaks "a server outage never counts as a missed offer";
+    /// An agent's action is accepted with a stale owner epoch.
     SkipOwnerEpoch = "skip-owner-epoch"
-        breaks "a late act of an earlier owner is fenced";
-    /// Accepting an offer does not raise the owner epoch.
+        breaks "a late action by a previous assignee is fenced";
+    /// Accepting an offer does not increment the owner epoch.
     AcceptKeepsEpoch = "accept-keeps-epoch"
-        breaks "one owner per owner epoch";
-    /// A customer's second open makes a second conversation.
+        breaks "each owner epoch has one assignee";
+    /// A customer's second open request creates a second conversation.
     OpenTwice = "open-twice"
-        breaks "one open conversation of a customer on an account";
-    /// A place in the transcript is left out.
+        breaks "a customer has at most one open conversation per channel account";
+    /// A transcript sequence number is skipped.
     SequenceSkipped = "sequence-skipped"
-        breaks "transcripts have no gap";
-    /// A conversation leaves the state when it closes.
+        breaks "transcripts have no gaps";
+    /// A conversation is removed from the state as soon as it closes.
     DropAtClose = "drop-at-close"
-        breaks "an acknowledged message is never absent, closed ones included";
-    /// A leader stamps its wall clock.
+        breaks "an acknowledged message is always readable, even after its conversation closes";
+    /// The leader timestamps entries with its wall clock.
     WallClockStamps = "wall-clock-stamps"
-        breaks "no wall clock decides anything but displayed times";
-    /// An agent is found in the order of a hash set.
+        breaks "the wall clock affects only displayed times";
+    /// Agents are selected in hash set iteration order.
     OrderByHash = "order-by-hash"
-        breaks "the same log gives the same state";
-    /// Applying reads the clock of this node.
+        breaks "the same log produces the same state";
+    /// Applying an entry reads the local clock.
     LocalClockInApply = "local-clock-in-apply"
-        breaks "the same log gives the same state";
-    /// Applying reads the newest floor plan of the control group, and not the one of the entry.
+        breaks "the same log produces the same state";
+    /// Applying an entry reads the control group's latest routing configuration instead of the one
+    /// that the entry refers to.
     ReadControlInApply = "read-control-in-apply"
-        breaks "the same log gives the same state";
-    /// Applying reads which streams are attached at this node, and not what the entry says of the customer.
+        breaks "the same log produces the same state";
+    /// Applying an entry reads the customer's presence from this node's streams instead of from the
+    /// entry.
     ReadNodeInApply = "read-node-in-apply"
-        breaks "the same log gives the same state";
-    /// An archive counts that has not written everything.
+        breaks "the same log produces the same state";
+    /// An archive that has not written every record still counts toward the archive quorum.
     CountArchiveBehind = "count-archive-behind"
-        breaks "nothing leaves the state but what enough archives hold";
-    /// A sealed conversation is written to the archive without its last item.
+        breaks "a conversation is evicted only after enough archives have stored it";
+    /// A sealed conversation is archived without its last item.
     ArchiveLosesLastItem = "archive-loses-last-item"
-        breaks "an acknowledged message is never absent, archived ones included";
-    /// A place of an agent is given to another cell and costs the agent nothing.
+        breaks "an acknowledged message is always readable, even after it is archived";
+    /// A reservation for another cell uses none of the agent's capacity.
     SlotTakesNoUnits = "slot-takes-no-units"
-        breaks "units of an agent never exceed the capacity, whoever holds them";
-    /// A place that was settled stays taken.
+        breaks "an agent's units in use, including reservations, never exceed the capacity";
+    /// A released reservation continues to use capacity.
     SettledSlotStays = "settled-slot-stays"
-        breaks "nothing but a settle frees a place, and a settle does";
-    /// The cell of an agent who falls silent frees the places that other cells hold, without asking them.
+        breaks "a reservation is freed if and only if it is released";
+    /// When an agent becomes unreachable, the agent's cell frees other cells' reservations without
+    /// their consent.
     SlotFreedBySilence = "slot-freed-by-silence"
-        breaks "a place that another cell holds is never freed by a timer";
-    /// A claim that has ended still counts as held.
+        breaks "another cell's reservation is never freed by a timer";
+    /// A remote agent request that has ended still counts as held.
     EndedClaimHeld = "ended-claim-held"
-        breaks "units of another cell's agent are taken exactly while the claim is held";
-    /// A claim is held on when the agent has nothing to do with the conversation any more.
+        breaks "a remote agent's units are in use exactly while the request is held";
+    /// A remote agent request remains held after the agent has left the conversation.
     ClaimOutlivesWork = "claim-outlives-work"
-        breaks "every claim settles";
-    /// A replica that loads a snapshot forgets which places other cells hold.
+        breaks "every remote agent request is eventually released";
+    /// A replica that restores a snapshot loses other cells' reservations.
     SlotsForgottenInSnapshot = "slots-forgotten-in-snapshot"
-        breaks "the same log gives the same state";
-    /// Two claims have one number.
+        breaks "the same log produces the same state";
+    /// Two remote agent requests receive the same number.
     ClaimNumberTwice = "claim-number-twice"
-        breaks "claims on a cell are numbered without a gap and without a repeat";
-    /// An agent of another cell is offered a conversation that somebody has already.
+        breaks "remote agent requests to a cell are numbered without gaps or duplicates";
+    /// A remote agent is offered a conversation that another agent already has.
     GrantForWhoIsServed = "grant-for-who-is-served"
-        breaks "never two owners, never two offers";
-    /// A message that comes late takes a place that was settled.
+        breaks "a conversation never has two assignees or two offers";
+    /// A late message recreates a reservation that was already released.
     SettledSlotTakenAgain = "settled-slot-taken-again"
-        breaks "what was settled stays settled, whatever comes late or twice";
-    /// An agent who was found for a conversation that is gone is forgotten, and never told to be free.
+        breaks "a released reservation stays released despite late or duplicate messages";
+    /// A remote agent reserved for a conversation that no longer exists is never released.
     GrantForgotten = "grant-forgotten"
-        breaks "every claim settles";
-    /// A cell that gets the customers of a region is not told who has something open elsewhere.
+        breaks "every remote agent request is eventually released";
+    /// A cell that takes over a region does not learn which customers have open conversations in
+    /// other cells.
     RegionWithoutItsBusy = "region-without-its-busy"
-        breaks "a customer has one open conversation, whichever cell it is in";
-    /// Two agents are asked for one conversation at a time.
+        breaks "a customer has at most one open conversation across all cells";
+    /// Two remote agents are requested for one conversation at the same time.
     ClaimedTwice = "claimed-twice"
-        breaks "a conversation has one claim";
+        breaks "a conversation has at most one remote agent request";
 }

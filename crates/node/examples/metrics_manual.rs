@@ -1,8 +1,8 @@
-//! Prints the manual of series, to be kept in `deploy/metrics.md`.
-//! Promise: what it prints is what the test of that file compares it with.
-//! Not here: the table (`node::metrics`).
+//! Prints the metrics reference that is checked in as `deploy/metrics.md`.
+//!
+//! A test compares that file with this output. The metrics are defined in the `metrics` module.
 
-#[allow(clippy::print_stdout, reason = "it prints")]
+#[allow(clippy::print_stdout, reason = "the example exists to print the reference")]
 fn main() {
     print!("{}", node::metrics_manual());
 }

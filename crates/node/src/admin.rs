@@ -1,7 +1,8 @@
-//! The port for whoever looks after the node: metrics, health.
-//! Promise: one page is made at a time, others wait their turn, and as many as the listener has connections;
-//! nothing that clients wrote is on any of them.
-//! Not here: what is on the page (`metrics`), accepting and draining (`listener`).
+//! The admin HTTP endpoints: `/metrics`, `/healthz` and `/readyz`.
+//!
+//! The metrics page is rendered for one request at a time. Other requests wait, bounded by the
+//! listener's connection limit. Responses never contain client-supplied content. The `metrics`
+//! module builds the page, and `listener` accepts and drains connections.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,21 +15,22 @@ use tonic::service::Routes;
 
 use crate::metrics::Metrics;
 
-/// Prometheus' text format.
+/// The content type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Everything else.
+/// The content type of all other responses.
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
-/// How the node is.
+/// The node's current health.
 pub(crate) struct State {
-    /// Whether it takes clients' calls.
+    /// Whether the node is ready to serve clients.
     pub(crate) ready: watch::Receiver<bool>,
-    /// What of it does not work, a sentence each.
+    /// One sentence for each current problem on the node.
     pub(crate) troubles: watch::Receiver<Vec<String>>,
 }
 
 impl State {
-    /// The page of `/readyz`: the first line is the answer, the others say what does not work.
+    /// Builds the `/readyz` response. The first line is `ready` or `not ready`, and each further
+    /// line describes a problem.
     fn page(&self) -> (StatusCode, String) {
         let (status, answer) = match *self.ready.borrow() {
             true => (StatusCode::OK, "ready"),
@@ -40,11 +42,11 @@ impl State {
     }
 }
 
-/// What the port answers from.
+/// The handler for the admin HTTP endpoints.
 pub(crate) struct Admin {
     metrics: Metrics,
     state: State,
-    /// The right to make a page: it reads the state of every cell.
+    /// Allows one metrics scrape at a time, because a scrape reads the state of every cell.
     turn: Semaphore,
 }
 
@@ -57,7 +59,7 @@ impl Admin {
         }
     }
 
-    /// The paths of the port.
+    /// Returns the routes for the admin listener.
     pub(crate) fn routes(self) -> Routes {
         let admin = Arc::new(self);
         let service = tower::service_fn(move |request: http::Request<_>| {
@@ -71,7 +73,7 @@ impl Admin {
 
     async fn answer(&self, method: &Method, path: &str) -> Response<Body> {
         if !matches!(*method, Method::GET | Method::HEAD) {
-            let mut refused = text(StatusCode::METHOD_NOT_ALLOWED, TEXT_TYPE, "only GET\n");
+            let mut refused = text(StatusCode::METHOD_NOT_ALLOWED, TEXT_TYPE, "method not allowed: use GET or HEAD\n");
             let allowed = HeaderValue::from_static("GET, HEAD");
             refused.headers_mut().insert(ALLOW, allowed);
             return refused;
@@ -95,7 +97,7 @@ impl Admin {
             _ => text(
                 StatusCode::NOT_FOUND,
                 TEXT_TYPE,
-                "/metrics, /healthz or /readyz\n",
+                "not found: try /metrics, /healthz or /readyz\n",
             ),
         }
     }

@@ -1,6 +1,7 @@
-//! Putting a node's parts together, each over those before it.
-//! Promise: nothing is served before the control replica has read what the disk holds.
-//! Not here: ports and directory (`start`), what the parts do.
+//! Builds a node's components in dependency order and starts its background tasks.
+//!
+//! No request is served until the control group replica has loaded its state from disk. The `start`
+//! module binds the ports and opens the data directory first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ use crate::telemetry::Telemetry;
 use crate::verify::ask::OwnProofs;
 use crate::verify::live::{Proofs, Sources};
 
-/// The control group and the way to it.
+/// The local control group replica, the Raft host that runs it, and watches on its state.
 struct ControlParts {
     host: Host,
     directory: Directory,
@@ -128,7 +129,7 @@ async fn start_control(
         cluster = identity.cluster_id,
         api = %addresses.api,
         peer = %addresses.peer,
-        "the node has started its {CONTROL_NAME} replica"
+        "started the {CONTROL_NAME} group replica"
     );
     Ok(ControlParts {
         host,
@@ -151,7 +152,7 @@ fn proofs(env: &Env, kept: &Kept, stop: &StopSource) -> OwnProofs {
     Arc::new((Proofs::default(), sources))
 }
 
-/// What lies between the groups and the listeners.
+/// The internal services that connect the Raft groups to the network listeners.
 struct Inner {
     doors: Doors,
     presence: Presence,
@@ -164,17 +165,17 @@ struct Inner {
     known: Known,
 }
 
-/// What the process around the node gives it.
+/// Dependencies that the enclosing process supplies to a node.
 pub(crate) struct Given {
-    /// The configuration in force.
+    /// The active node configuration, which can be reloaded at runtime.
     pub(crate) live: Live,
-    /// The process's log.
+    /// The handle to the process's logging, if this node is allowed to control it.
     pub(crate) logs: Option<Logs>,
-    /// When the node began to start.
+    /// The time at which node startup began.
     pub(crate) started: Instant,
-    /// Whether its lines are dead.
+    /// The switch that cuts the node off from the network during a drill.
     pub(crate) outage: Outage,
-    /// The company's own service for new conversations.
+    /// The external intake hook that routes new conversations, if one is configured.
     pub(crate) hook: Option<Arc<CalledHook>>,
 }
 
@@ -361,7 +362,7 @@ fn serve_peers(
     Server::start(listener, callers, Bounds::peers(), &env.random)
 }
 
-/// The side that clients see.
+/// The client-facing API server and the components that it shares with the rest of the node.
 struct Facing {
     cluster: Arc<ClusterView>,
     gatherer: Arc<Gatherer>,
@@ -408,7 +409,7 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = Callers::Clients(Served {
         calls: Some(rpc.clone()),
-        routes: api::routes(&edge, &health, &config.listen.origins)?,
+        routes: api::routes(&edge, &health, &config.cors.allowed_origins)?,
         lane: env.edge.clone(),
     });
     let bounds = Bounds::api(connections, age);
@@ -422,7 +423,8 @@ async fn serve_clients(
     })
 }
 
-/// The side for whoever looks after the node, if it is wanted.
+/// Starts the admin HTTP server (metrics and readiness), or returns `None` if no admin port is
+/// configured.
 fn serve_admin(
     (config, env): (&Config, &Env),
     listener: Option<Box<dyn Listener>>,
@@ -451,7 +453,7 @@ fn serve_admin(
     listener.map(|listener| Server::start(listener, callers, Bounds::admin(), &env.random))
 }
 
-/// Starts everything over ports that are bound and a directory that is open.
+/// Starts all components of a node, given its bound listeners and opened storage.
 pub(crate) async fn assemble(
     (config, env): (&Config, &Env),
     (bound, kept): (Bound, Kept),
@@ -511,9 +513,9 @@ pub(crate) async fn assemble(
     let notes = inner.account.notes.clone();
     let gatherer = facing.gatherer;
     let watching = gatherer.watch_peers(notes.clone(), control.profile, token.clone());
-    env.edge.spawn("peer watch", watching).detach();
+    env.edge.spawn("peer monitor", watching).detach();
     let settings = follow::settings(running.live.follow(), running.clone(), running.stop.token());
-    env.edge.spawn("follow settings", settings).detach();
+    env.edge.spawn("config watcher", settings).detach();
     watch_sites(env, &running, &reconciler.proposer, &inner.account);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let heard = (inner.doors, (inner.known, notes));
@@ -521,7 +523,7 @@ pub(crate) async fn assemble(
     Ok(running)
 }
 
-/// Starts what declares how sites are, where this node leads.
+/// Spawns the site health monitor, which is active while this node leads the control group.
 fn watch_sites(env: &Env, running: &Arc<Running>, proposer: &Proposer, account: &Account) {
     let sites = Sites {
         node: NodeId(running.identity.node_id),
@@ -534,7 +536,7 @@ fn watch_sites(env: &Env, running: &Arc<Running>, proposer: &Proposer, account: 
     env.raft.spawn("sites", watching).detach();
 }
 
-/// Starts the tasks that follow the control state.
+/// Spawns the background tasks that react to changes in the control state.
 fn follow_control(
     env: &Env,
     running: &Arc<Running>,
@@ -551,7 +553,7 @@ fn follow_control(
         doors.clone(),
         stop.token(),
     );
-    env.edge.spawn("follow addresses", addresses).detach();
+    env.edge.spawn("address watcher", addresses).detach();
     let announce = follow::announce(
         env.clone(),
         control.state.clone(),
@@ -563,13 +565,13 @@ fn follow_control(
     env.edge.spawn("announce", announce).detach();
     let (node, token) = (running.clone(), stop.token());
     env.raft
-        .spawn("follow cells", async move {
+        .spawn("cell watcher", async move {
             let error = tokio::select! {
                 biased;
                 () = token.stopped() => return,
                 error = node.cells.clone().follow() => error,
             };
-            tracing::error!(at_node = node.identity.node_name, %error, "the node can be of no more use");
+            tracing::error!(at_node = node.identity.node_name, %error, "the node has failed: it cannot start one of its cell replicas");
             node.failure.send_replace(Some(Arc::new(error)));
         })
         .detach();
@@ -583,7 +585,7 @@ fn follow_control(
     };
     env.raft.spawn("leads", leads.run(stop.token())).detach();
     let empty = drain::keep_empty(running.clone(), control.state.clone(), stop.token());
-    env.edge.spawn("keep empty", empty).detach();
+    env.edge.spawn("drain watcher", empty).detach();
     let readiness = Readiness {
         node: running.clone(),
         touch,

@@ -1,7 +1,10 @@
-//! The clock by which opening hours and shifts go.
-//! Promise: it shows the median of the nodes' wall clocks as it was when they were compared last, and no later step of this
-//! node's own clock moves it; of two clocks that differ, neither is believed over what was known before.
-//! Not here: asking the others for their time (`status`), what is open (`api`), who works (`router`).
+//! The wall clock used for business hours and agent shifts.
+//!
+//! The clock reports the median of all nodes' wall clocks at the last comparison, advanced by
+//! monotonic time, so a later step of the local clock does not affect it. If only two clocks are
+//! available and they disagree, the previous estimate is kept. The `status` module collects the
+//! peers' clock readings. The `api` and `router` crates use this clock to evaluate business hours
+//! and shifts.
 
 use std::sync::Arc;
 
@@ -9,19 +12,20 @@ use parking_lot::Mutex;
 use runtime::WallClock;
 use tokio::time::Instant;
 
-/// Two clocks that are nearer than this show the same time as far as a calendar goes, in milliseconds.
+/// Maximum difference, in milliseconds, at which two clocks are considered to agree.
 const SAME_MS: u64 = 60_000;
 
-/// Cheap to clone.
+/// A wall clock that tracks the cluster's median time. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Calendar {
     own: Arc<dyn WallClock>,
-    /// What the clocks in the middle showed, and when; `None` before the first comparison.
+    /// The median time in Unix milliseconds and the instant at which it was sampled. `None` until
+    /// the first successful comparison.
     agreed: Arc<Mutex<Option<(u64, Instant)>>>,
 }
 
 impl Calendar {
-    /// Goes by this node's own clock until others are heard of.
+    /// Creates a clock that follows the local wall clock until the first comparison with peers.
     pub(crate) fn new(own: Arc<dyn WallClock>) -> Self {
         Self {
             own,
@@ -29,7 +33,8 @@ impl Calendar {
         }
     }
 
-    /// The other nodes' clocks are ahead of ours by this, in milliseconds.
+    /// Updates the median. `ahead_ms` holds how far each peer's clock is ahead of the local one, in
+    /// milliseconds.
     pub(crate) fn compare(&self, ahead_ms: &[i64]) {
         if let Some(ahead_ms) = median(ahead_ms) {
             let now_ms = self.own.now_ms().saturating_add_signed(ahead_ms);
@@ -47,8 +52,10 @@ impl WallClock for Calendar {
     }
 }
 
-/// How far the clock in the middle of all, ours among them, is ahead of ours; of two in the middle the nearer. `None` where
-/// that cannot be known.
+/// Returns the median clock offset in milliseconds, counting the local clock as 0.
+///
+/// With an even number of clocks, picks the middle offset that is closer to 0. Returns `None` if
+/// there is no peer, or if the only peer disagrees with the local clock.
 fn median(ahead_ms: &[i64]) -> Option<i64> {
     match ahead_ms {
         [] => return None,
@@ -70,23 +77,23 @@ mod tests {
     const HOUR_MS: i64 = 3_600_000;
 
     #[test]
-    fn the_clock_in_the_middle_counts_and_one_that_is_wrong_moves_it_by_nothing() {
+    fn median_ignores_an_outlier_clock() {
         assert_eq!(median(&[3, 5 * HOUR_MS]), Some(3));
         assert_eq!(median(&[-5 * HOUR_MS, 3]), Some(0));
         assert_eq!(
             median(&[HOUR_MS, HOUR_MS + 9]),
             Some(HOUR_MS),
-            "ours is wrong"
+            "the local clock is the outlier"
         );
         assert_eq!(median(&[-9, HOUR_MS, HOUR_MS]), Some(0));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_clock_that_steps_or_is_alone_with_another_one_changes_no_calendar() {
+    async fn local_clock_step_or_single_disagreeing_peer_does_not_move_the_clock() {
         let own = ManualClock::default();
         let calendar = Calendar::new(Arc::new(own.clone()));
         let began_ms = own.now_ms();
-        assert_eq!(calendar.now_ms(), began_ms, "it is all that is known");
+        assert_eq!(calendar.now_ms(), began_ms, "follows the local clock before the first comparison");
         calendar.compare(&[2 * HOUR_MS, 2 * HOUR_MS]);
         let right_ms = began_ms + 2 * HOUR_MS as u64;
         assert_eq!(calendar.now_ms(), right_ms);

@@ -1,7 +1,8 @@
-//! The cells that have a replica on this node: starting them, and what others ask of them.
-//! Promise: a cell's group is started once and initialised once; a node whose log of a running
-//! cell is empty does not start it.
-//! Not here: which cells exist (`domain::control`), what a cell does (`conversation`, `api`).
+//! Starts and stops this node's cell replicas, and answers queries about local and remote cells.
+//!
+//! Each cell's Raft group is started once and initialized once. A node refuses to start a replica
+//! of a running cell if its log for that cell is empty. The `topology` crate decides which cells
+//! exist, and the `actors` and `api` crates implement their behavior.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -36,14 +37,14 @@ use crate::members::{Members, member};
 use crate::status::{group_view, note_halt, note_passed_over};
 use crate::voters::PeerVoters;
 
-/// One question to another node about a cell.
+/// Timeout for a status request to another node.
 const ASK_WAIT: Duration = Duration::from_secs(1);
-/// One question to the leader of a cell.
+/// Timeout for a call to a cell's leader.
 const LEADER_WAIT: Duration = Duration::from_secs(4);
-/// How often a cell of other nodes is asked whether it has adopted a plan.
+/// Interval for polling a remote cell until it has adopted a routing configuration.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// The cells of this node. Cheap to clone.
+/// Manages the cell replicas on this node. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Cells {
     shared: Arc<Shared>,
@@ -54,7 +55,7 @@ struct Shared {
     cells: RwLock<BTreeMap<CellId, Arc<LocalCell>>>,
 }
 
-/// What cells are started with.
+/// Dependencies needed to start cell replicas.
 pub(crate) struct CellsParts {
     pub(crate) env: Env,
     pub(crate) node: u64,
@@ -67,26 +68,27 @@ pub(crate) struct CellsParts {
     pub(crate) control: StateWatch,
     pub(crate) plan: PlanWatch,
     pub(crate) interrupted_after_ms: u64,
-    /// What the group of each cell may use.
+    /// The resource limits for each cell's Raft group.
     pub(crate) options: GroupOptions,
     pub(crate) archive: NodeArchive,
-    /// Who says where new conversations go, beside the floor plan.
+    /// The external intake hook, which can override the routing configuration for new
+    /// conversations.
     pub(crate) hook: Option<Arc<CalledHook>>,
-    /// By which queues open and shifts begin.
+    /// The clock used for business hours and shifts.
     pub(crate) calendar: Calendar,
     pub(crate) stop: Stop,
 }
 
-/// A cell with a replica here.
+/// A cell replica that runs on this node.
 pub(crate) struct LocalCell {
     pub(crate) id: CellId,
     pub(crate) name: String,
     pub(crate) group: GroupHandle<CellReplica>,
     pub(crate) view: View,
     pub(crate) archive: CellArchive,
-    /// The replica as floor streams read it.
+    /// The source of this replica's real-time statistics for supervisor streams.
     pub(crate) floor: api::LocalFloor,
-    /// Ends what runs for this cell alone.
+    /// Cancels the tasks that belong to this cell.
     stop: StopSource,
     _duties: Task<()>,
     _router: Task<()>,
@@ -94,7 +96,7 @@ pub(crate) struct LocalCell {
 }
 
 impl LocalCell {
-    /// The version of the floor plan that this replica knows to be adopted.
+    /// Returns the routing configuration version that this replica has adopted.
     pub(crate) fn plan_version(&self) -> u64 {
         self.view.with(|cell, _| cell.state().meta().plan.0)
     }
@@ -110,12 +112,13 @@ impl Cells {
         }
     }
 
-    /// The company's own service for new conversations, if the configuration names one.
+    /// Returns the external intake hook, if one is configured.
     pub(crate) fn hook(&self) -> Option<&CalledHook> {
         self.shared.parts.hook.as_deref()
     }
 
-    /// The cells of which this node has a replica or is to have one, in order.
+    /// Returns the local replicas of cells that this node is a member of or is joining, ordered by
+    /// cell ID.
     pub(crate) fn all(&self) -> Vec<Arc<LocalCell>> {
         let parts = self.shared.parts.control.latest();
         let us = NodeId(self.shared.parts.node);
@@ -124,12 +127,14 @@ impl Cells {
         cells
     }
 
-    /// Those and the ones that this node has left, whose replicas only let their logs go.
+    /// Returns all local replicas, including those of cells that this node has left. Those run only
+    /// to purge their logs.
     pub(crate) fn with_left(&self) -> Vec<Arc<LocalCell>> {
         self.shared.cells.read().values().cloned().collect()
     }
 
-    /// Those of which this node is a member: a replica on its way in or out speaks for nobody.
+    /// Returns the local replicas in which this node is a voter. A replica that is joining or
+    /// leaving is not authoritative.
     pub(crate) fn seated(&self) -> Vec<Arc<LocalCell>> {
         let parts = self.shared.parts.control.latest();
         let ours = |cell: &Arc<LocalCell>| {
@@ -139,7 +144,8 @@ impl Cells {
         self.with_left().into_iter().filter(ours).collect()
     }
 
-    /// Whether the majority of a cell of other nodes is connected: clients' calls can be passed on to it.
+    /// Returns true if this node is connected to a quorum of some cell in which it does not vote,
+    /// and so can forward client requests to it.
     pub(crate) fn reaches_others(&self) -> bool {
         let control = self.shared.parts.control.latest();
         let mut others = control.cells.iter().filter(|(_, cell)| !self.sits_in(cell));
@@ -150,7 +156,9 @@ impl Cells {
         cell.running && self.shared.parts.doors.reaches_majority(id, cell)
     }
 
-    /// Whether this node reaches the majority of a cell. One that is no cell any more has the way there say so.
+    /// Returns true if this node can reach a quorum of the cell.
+    ///
+    /// Also returns true for an unknown cell, so that the forwarder reports the specific error.
     pub(crate) fn reaches(&self, id: CellId, silent: Duration) -> bool {
         let control = self.shared.parts.control.latest();
         match (self.seat(id), control.cells.get(&id)) {
@@ -167,21 +175,24 @@ impl Cells {
         self.shared.cells.read().get(&cell).cloned()
     }
 
-    /// The cell, if this node is a member of it: a replica that was left behind knows of nothing new.
+    /// Returns the local replica of a cell if this node is a voter in it. The replica of a former
+    /// member is stale.
     pub(crate) fn seat(&self, cell: CellId) -> Option<Arc<LocalCell>> {
         self.seated().into_iter().find(|local| local.id == cell)
     }
 
-    /// Whether the log here holds something of a cell. One that was left is started too: it purges itself.
+    /// Returns true if the local log has entries for the cell. The replica of a cell that this node
+    /// has left is still started so that it can purge its log.
     fn was_here(&self, cell: CellId) -> bool {
         let log = self.shared.parts.wal.group(GroupId(cell.0));
         log.last().is_some()
     }
 
-    /// Starts every cell that this node is a member of or is to become one of, whenever the control state names one.
+    /// Watches the control state and starts a replica of every cell that this node is a member of
+    /// or is joining.
     ///
     /// # Errors
-    /// When a cell cannot or must not be started; the node is then of no use.
+    /// Returns only when a replica cannot or must not be started, which is fatal for the node.
     pub(crate) async fn follow(self) -> NodeError {
         self.keep_archive();
         let mut control = self.shared.parts.control.clone();
@@ -195,7 +206,8 @@ impl Cells {
             }
             for (id, cell) in &parts.cells {
                 if let Some(local) = self.get(*id) {
-                    // Whoever was to begin it may be lost. A replica that has failed says so itself.
+                    // The node that was supposed to initialize the group may be down. Errors are
+                    // ignored because a failed replica reports its own failure.
                     drop(self.initialize(cell, &local.group).await);
                     continue;
                 }
@@ -208,20 +220,23 @@ impl Cells {
                     Ok(()) => {}
                     Err(error) if is_ours => return error,
                     Err(error) => {
-                        tracing::warn!(cell = cell.name, %error, "what was left of a cell cannot be tidied up");
+                        tracing::warn!(cell = cell.name, %error, "failed to clean up the replica of a cell that this node has left");
                         given_up.insert(*id);
                     }
                 }
             }
             if control.changed().await.is_err() {
-                // The control replica is gone: the node stops.
+                // The control replica has stopped, so the node is shutting down.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Stops the replica of a cell that was given up, and lets its files go: nobody reads them again, and its log would keep
-    /// those of all others. Whether nothing is left.
+    /// Stops the local replica of an abandoned cell and deletes its log and snapshots. Returns true
+    /// if nothing remains.
+    ///
+    /// The data is never read again, and its log entries would prevent the shared log segments from
+    /// being reclaimed.
     async fn bury(&self, gone: CellId) -> bool {
         let local = self.shared.cells.write().remove(&gone);
         if let Some(local) = local {
@@ -230,25 +245,26 @@ impl Cells {
             local.group.shutdown().await;
             tracing::warn!(
                 cell = local.name,
-                "the cell was given up: its replica here has stopped"
+                "stopped the local replica of an abandoned cell"
             );
         }
         let log = self.shared.parts.wal.group(GroupId(gone.0));
         let Some(last) = log.last() else { return true };
-        // The log first: what the control group has committed is on disk with that. A node that is killed here and does not know
-        // of it when it starts again would want the replica, and end for lack of its snapshot.
+        // Purge the log first, which also makes the control group's commit position durable.
+        // Otherwise a node that crashes here could restart without knowing that the cell was
+        // abandoned, try to start the replica, and fail on the missing snapshot.
         if let Err(error) = log.purge(last, None).await {
-            tracing::warn!(cell = gone.0, %error, "the log of a cell that was given up stays");
+            tracing::warn!(cell = gone.0, %error, "failed to purge the log of an abandoned cell");
             return false;
         }
         let forgotten = self.shared.parts.snapshots.forget(GroupId(gone.0)).await;
         if let Err(error) = &forgotten {
-            tracing::warn!(cell = gone.0, %error, "the files of a cell that was given up stay");
+            tracing::warn!(cell = gone.0, %error, "failed to delete the snapshots of an abandoned cell");
         }
         forgotten.is_ok()
     }
 
-    /// Starts what the node's archive needs as a whole.
+    /// Starts the node-wide archive maintenance task.
     fn keep_archive(&self) {
         let parts = &self.shared.parts;
         let cells = Arc::downgrade(&self.shared);
@@ -270,7 +286,7 @@ impl Cells {
             host: &parts.host,
         };
         let name = format!("cell {}", cell.name);
-        // Who was no member yet has had no log of it to lose.
+        // A node that was not yet a voter had no log to lose.
         let ran_here = cell.running && self.sits_in(cell);
         marks::begin(ground, group, (&name, ran_here)).await?;
         let (replica, view) = self.replica(id);
@@ -325,7 +341,7 @@ impl Cells {
         tracing::info!(
             cell = cell.name,
             at_node = parts.node,
-            "a replica of the cell runs here"
+            "started a cell replica"
         );
         Ok(())
     }
@@ -360,7 +376,7 @@ impl Cells {
         conversation::start_known(parts_of_cell, Arc::new(registry), Arc::new(voters))
     }
 
-    /// Starts what shares the cell's work with others.
+    /// Starts the router task, which shares work between this cell and the others.
     fn route(
         &self,
         (id, stop): (CellId, Stop),
@@ -380,7 +396,8 @@ impl Cells {
         })
     }
 
-    /// The first member, which is the one at home, gives the group its members, once, and leads it first.
+    /// Initializes the cell's Raft membership, once, if this node is the cell's first member. That
+    /// member is at the home site and becomes the first leader.
     async fn initialize(
         &self,
         cell: &Cell,
@@ -399,8 +416,8 @@ impl Cells {
         }
     }
 
-    /// Whether the cell's leader has heard every member, but for those that an operator wants gone. The cell may have no
-    /// replica here.
+    /// Returns true if the cell's leader has replicated to every member, ignoring nodes that are
+    /// being decommissioned. Works without a local replica of the cell.
     pub(crate) async fn is_complete(&self, id: CellId) -> bool {
         let control = self.shared.parts.control.latest();
         let Some(cell) = control.cells.get(&id) else {
@@ -418,22 +435,24 @@ impl Cells {
             let mut nodes = control.living_nodes();
             nodes.any(|(_, node)| node.name.as_str() == name && leaves(node))
         };
-        // The leader alone knows how far the others are.
+        // Only the leader knows the replication progress of the followers.
         let heard = |member: &MemberView| member.trails.is_some() || leaves(&member.node);
         let complete =
             |group: &GroupView| !group.members.is_empty() && group.members.iter().all(heard);
         let said = match leader {
             Some(leader) => self.group_at(leader, cell).await.filter(complete),
-            // A member hears of the first leader by itself. Whoever asked around meanwhile would create the other cells late,
-            // when clients are served already.
+            // A member learns of the first leader through Raft. Polling the other nodes in the
+            // meantime would delay the creation of the remaining cells until clients are already
+            // being served.
             None if self.sits_in(cell) => None,
             None => self.said(cell, complete).await,
         };
         said.is_some()
     }
 
-    /// Waits until every cell has adopted a plan version; gives those that have and those that
-    /// have not, by name.
+    /// Waits until every cell has adopted a routing configuration version, or until the deadline.
+    ///
+    /// Returns the names of the cells that have adopted it and the names of those that have not.
     pub(crate) async fn adopted(
         &self,
         version: PlanVersion,
@@ -457,7 +476,7 @@ impl Cells {
         (adopted, behind)
     }
 
-    /// Asks the members of a cell that has no replica here.
+    /// Polls the members of a cell without a local replica until one of them has adopted `version`.
     async fn wait_there(&self, cell: &Cell, version: PlanVersion) {
         let adopted = |group: &GroupView| group.plan_version >= version.0;
         while self.said(cell, adopted).await.is_none() {
@@ -465,10 +484,11 @@ impl Cells {
         }
     }
 
-    /// What the first other member says of a cell's group that says what is wanted.
+    /// Queries the cell's other voters in turn and returns the first group status that satisfies
+    /// `wanted`.
     async fn said(&self, cell: &Cell, wanted: impl Fn(&GroupView) -> bool) -> Option<GroupView> {
         for member in cell.voters() {
-            // There is no connection to oneself: it would be waited for in vain.
+            // A node has no connection to itself, so the request would time out.
             if member.0 == self.shared.parts.node {
                 continue;
             }
@@ -480,14 +500,14 @@ impl Cells {
         None
     }
 
-    /// What another node says of a cell's group.
+    /// Fetches the status of a cell's Raft group from another node.
     async fn group_at(&self, node: u64, cell: &Cell) -> Option<GroupView> {
         let account = self.shared.parts.doors.node_status(node, ASK_WAIT).await?;
         let mut groups = account.groups.into_iter();
         groups.find(|group| group.group == cell.name)
     }
 
-    /// Asks the leader of a cell, wherever it is.
+    /// Sends a request to the cell's leader, which may be local or remote.
     pub(crate) async fn ask_leader(&self, cell: CellId, request: Request) -> CallAnswer {
         let call = ForwardCall {
             group: cell.0,
@@ -498,13 +518,14 @@ impl Cells {
         self.shared.parts.doors.call(call).await
     }
 
-    /// The members of a cell that may serve it although this node does not reach them.
+    /// Returns the cell's voters that any responding node can reach. They may be serving the cell
+    /// even if this node cannot reach them.
     pub(crate) async fn answering(&self, cell: &Cell) -> Vec<NodeId> {
         let heard = self.heard().await;
         cell.voters().filter(|id| heard.contains(id)).collect()
     }
 
-    /// Nodes that this one hears, or any other one that answers it.
+    /// Returns the nodes that are reachable from this node or from any peer that responds to it.
     pub(crate) async fn heard(&self) -> BTreeSet<NodeId> {
         let parts = &self.shared.parts;
         let control = parts.control.latest();
@@ -517,7 +538,7 @@ impl Cells {
         heard.chain([parts.node]).map(NodeId).collect()
     }
 
-    /// Who votes in a cell, as a replica says that knows a leader.
+    /// Returns the cell's current voters, as reported by a replica that knows the leader.
     pub(crate) async fn voters(&self, id: CellId) -> Option<BTreeSet<u64>> {
         if let Some(local) = self.seat(id) {
             let status = local.group.status();
@@ -533,13 +554,14 @@ impl Cells {
             let mut nodes = parts.living_nodes();
             nodes.find(|(_, node)| node.name.as_str() == name)
         };
-        // A voter whom nobody knows by name yet: the next look does.
+        // If a voter's name is not in the control state yet, return `None` and retry on the next
+        // pass.
         voters
             .map(|voter| named(&voter.node).map(|(id, _)| id.0))
             .collect()
     }
 
-    /// The cells' groups as this node sees them.
+    /// Returns the status of each local cell replica's Raft group.
     pub(crate) fn group_views(&self) -> Vec<GroupView> {
         let control = self.shared.parts.control.latest();
         let us = control.nodes.get(&NodeId(self.shared.parts.node));
@@ -564,13 +586,13 @@ impl Cells {
         self.all().into_iter().map(view).collect()
     }
 
-    /// How the archive of this node is.
+    /// Returns the status of this node's archive.
     pub(crate) fn archive_view(&self) -> Option<ArchiveView> {
         let all: Vec<CellArchive> = self.all().iter().map(|cell| cell.archive.clone()).collect();
         Some(self.shared.parts.archive.view(&all))
     }
 
-    /// Stops every replica.
+    /// Shuts down every local cell replica.
     pub(crate) async fn shutdown(&self) {
         for cell in self.with_left() {
             cell.group.shutdown().await;
@@ -585,7 +607,8 @@ async fn wait_here(cell: &LocalCell, version: PlanVersion) {
     }
 }
 
-/// On the leader: whether every voter has stored something that does not leave.
+/// Returns true if every voter that is not being decommissioned has stored at least one entry.
+/// Meaningful only on the leader.
 fn all_heard(status: &GroupStatus, us: u64, leaves: impl Fn(u64) -> bool) -> bool {
     let heard = |voter: &u64| {
         *voter == us

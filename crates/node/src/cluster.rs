@@ -1,7 +1,10 @@
-//! What this node's edge tells clients about the cluster.
-//! Promise: nodes of other sites come first, connected ones before others, those that are to be empty last; the floor is shown at every
-//! node, whether or not it holds replicas of the cells.
-//! Not here: the whole status (`status`).
+//! Cluster information that this node's edge serves to clients: alternative endpoints and real-time
+//! statistics.
+//!
+//! Endpoints are ranked so that drained nodes come last, connected nodes come before disconnected
+//! ones, and nodes at other sites come before those at this site. Every node can serve the
+//! supervisor view, whether or not it has replicas of the cells. The full cluster status is in the
+//! `status` module.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,13 +26,13 @@ use crate::doors::Doors;
 use crate::homes::Known;
 use crate::ready::Touch;
 
-/// The cluster as this node's edge sees it.
+/// The edge's view of cluster membership and of this node's drain state.
 pub(crate) struct ClusterView {
     identity: Identity,
     control: StateWatch,
     doors: Doors,
     leaving: AtomicBool,
-    /// Since an operator wants the node empty all its clients were sent elsewhere.
+    /// True once all clients have been moved off this node after an operator drained it.
     cleared: AtomicBool,
 }
 
@@ -44,34 +47,36 @@ impl ClusterView {
         }
     }
 
-    /// The control group's state, as this node's replica has it.
+    /// Returns the latest control state applied by the local replica.
     pub(crate) fn control(&self) -> Arc<ControlParts> {
         self.control.latest()
     }
 
-    /// Follows that state.
+    /// Returns a watch on the control state.
     pub(crate) fn follow(&self) -> StateWatch {
         self.control.clone()
     }
 
-    /// From now on the node goes away. Whether it did already.
+    /// Marks the node as shutting down. Returns true if it was already marked.
     pub(crate) fn begin_drain(&self) -> bool {
         self.leaving.swap(true, Ordering::AcqRel)
     }
 
-    /// Notes whether the clients of a node that is to be empty were all sent elsewhere.
+    /// Records whether all clients have been moved off this node during an operator drain.
     pub(crate) fn set_cleared(&self, cleared: bool) {
         self.cleared.store(cleared, Ordering::Release);
     }
 
-    /// Whether an operator wants the node empty and its clients are still being sent elsewhere, one after the other. It leads on
-    /// for so long: with the leader all of them would go in one moment.
+    /// Returns true while an operator drain is still moving clients off this node, one at a time.
+    ///
+    /// The node keeps its leaderships during this time, because a leader change would disconnect
+    /// all of those clients simultaneously.
     pub(crate) fn is_clearing(&self) -> bool {
         let us = NodeId(self.identity.node_id);
         self.control.latest().drained(us).is_some() && !self.cleared.load(Ordering::Acquire)
     }
 
-    /// Whether the node goes away.
+    /// Returns true if the node is shutting down.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaving.load(Ordering::Acquire)
     }
@@ -116,23 +121,24 @@ impl Cluster for ClusterView {
     }
 }
 
-/// The cells for floor streams: of each this node's replica, else that of a member.
+/// Collects real-time statistics for supervisor streams. Reads each cell from the local replica if
+/// there is one, and otherwise from a remote member.
 pub(crate) struct NodeFloor {
     cells: Cells,
     control: StateWatch,
     plan: PlanWatch,
     doors: Doors,
-    /// Whether this node reaches a majority.
+    /// Checks whether this node can reach a quorum.
     touch: Touch,
     known: Known,
     site: String,
-    /// The member that answered last; it is asked first.
+    /// The ID of the last member that responded, which is tried first next time.
     answered: AtomicU64,
 }
 
-/// No member is waited for longer: a round trip of 250 ms, and the time to count.
+/// Timeout for one member: a 250 ms round trip plus the time to compute the statistics.
 const MEMBER_WAIT: Duration = Duration::from_millis(400);
-/// All of them together.
+/// Total timeout across all members of one cell.
 const MEMBERS_WAIT: Duration = api::limits::FLOOR_ASK_MAX;
 
 impl NodeFloor {
@@ -154,12 +160,12 @@ impl NodeFloor {
         }
     }
 
-    /// Replicas of which this node speaks.
+    /// Returns the local replicas in which this node is a voter.
     fn local(&self) -> Vec<Arc<LocalCell>> {
         self.cells.seated()
     }
 
-    /// All cells by name, with the nodes that hold a replica in the order in which they are asked.
+    /// Returns the ID and name of every cell, with its voters in the order in which to query them.
     fn all(&self) -> Vec<(CellId, String, Vec<u64>)> {
         let control = self.control.latest();
         let answered = self.answered.load(Ordering::Relaxed);
@@ -182,7 +188,8 @@ impl NodeFloor {
                 self.answered.store(member, Ordering::Relaxed);
                 return Some(floor);
             }
-            // A member that hangs is connected for a while yet: another one is asked first next time.
+            // A hung member still appears connected for a while, so prefer another member next
+            // time.
             let _ = self
                 .answered
                 .compare_exchange(member, 0, Ordering::Relaxed, Ordering::Relaxed);
@@ -216,7 +223,7 @@ impl api::Floor for NodeFloor {
                 Err(name) => missing.push(name),
             }
         }
-        // While the cluster forms there is nothing to count anywhere.
+        // No cell has statistics while the cluster is forming.
         if counted.is_empty() && !missing.is_empty() {
             return None;
         }
@@ -232,11 +239,13 @@ impl api::Floor for NodeFloor {
 
     fn plan(&self) -> Option<domain::plan::VersionedPlan> {
         let adopted = self.local().first().and_then(|cell| cell.floor.plan());
-        // Every node follows the control group: its plan is adopted by the cells in a moment.
+        // Fall back to the control group's routing configuration. Every node replicates it, and the
+        // cells adopt it shortly.
         adopted.or_else(|| self.plan.borrow().clone())
     }
 
-    /// Of the only cell: several are looked at in turns.
+    /// Returns a watch on the applied index if the cluster has exactly one cell. Multiple cells are
+    /// polled instead.
     fn applied(&self) -> Option<watch::Receiver<u64>> {
         match &self.local()[..] {
             [only] if self.control.latest().cells.len() == 1 => only.floor.applied(),

@@ -1,7 +1,9 @@
-//! How a node goes away: readiness off, leadership handed over, streams told, the rest cut. And how it sends its clients
-//! elsewhere for a while.
-//! Promise: it ends within the drain's deadline, whatever clients and peers do.
-//! Not here: what a stream says when it ends (`api`), connections (`listener`).
+//! Graceful shutdown and operator-initiated drains.
+//!
+//! Shutdown clears readiness, transfers leaderships, tells streams to reconnect elsewhere, and then
+//! closes the remaining connections. It finishes within the drain deadline regardless of what
+//! clients and peers do. An operator drain moves clients to other nodes but keeps the node running.
+//! The `api` crate sends the final stream messages, and the `listener` module manages connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,23 +22,24 @@ use crate::leads::hand_on;
 use crate::listener::Server;
 use crate::start::Running;
 
-/// Handing over takes one election; more than this means that nobody can take over.
+/// Timeout for a leadership transfer. A transfer takes one election, so exceeding this means that
+/// no voter can take over.
 const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
-/// Streams are told within this time, one after the other.
+/// The period over which stream closures are spread during shutdown.
 const STREAMS_OVER: Duration = Duration::from_millis(300);
-/// Streams that slipped in while the node was emptied are told this often.
+/// Interval for closing streams that were opened while the node was being drained.
 const LATE_EVERY: Duration = Duration::from_secs(1);
-/// Left of the deadline for stopping the groups and closing the log.
+/// The part of the shutdown deadline reserved for stopping the Raft groups and closing the log.
 const CLOSING: Duration = Duration::from_millis(800);
 
 impl Running {
-    /// Goes away; a second call does nothing.
+    /// Shuts the node down gracefully within `deadline`. Later calls do nothing.
     pub(crate) async fn drain(self: &Arc<Self>, deadline: Duration) {
         if self.cluster.begin_drain() {
             return;
         }
         let until = Instant::now() + deadline.saturating_sub(CLOSING);
-        tracing::info!(at_node = self.identity.node_name, "the node is going away");
+        tracing::info!(at_node = self.identity.node_name, "the node is shutting down");
         self.said.is_ready.send_replace(false);
         self.health.set_ready(false).await;
         self.api.stop_accepting();
@@ -56,10 +59,10 @@ impl Running {
         self.api.drain(until).await;
         if timeout(CLOSING, self.close()).await.is_err() {
             tracing::warn!(
-                "the groups did not stop in time; the log holds all that was acknowledged"
+                "timed out stopping the Raft groups; all acknowledged writes are durable in the log"
             );
         }
-        tracing::info!(at_node = self.identity.node_name, "the node has gone");
+        tracing::info!(at_node = self.identity.node_name, "the node has shut down");
     }
 
     async fn hand_cells_over(&self, parts: &ControlParts, until: Instant) {
@@ -71,7 +74,8 @@ impl Running {
         join_all(handed).await;
     }
 
-    /// Stops groups, connections and log, then gives the directory free.
+    /// Stops the Raft groups, closes the connections and the log, and releases the data directory
+    /// lock.
     pub(crate) async fn close(&self) {
         self.stop.stop();
         self.cells.shutdown().await;
@@ -85,7 +89,8 @@ impl Running {
     }
 }
 
-/// Sends clients elsewhere while an operator wants the node empty, until `stop`. Its groups are `leads`' concern.
+/// Moves clients to other nodes whenever an operator drains this node, until `stop` is canceled.
+/// The `leader_balancer` module transfers its leaderships.
 pub(crate) async fn keep_empty(node: Arc<Running>, control: StateWatch, stop: Stop) {
     stop.unless(follow_drains(&node, control)).await;
 }
@@ -103,7 +108,8 @@ async fn follow_drains(node: &Running, mut control: StateWatch) {
             let all = Instant::now() + over;
             loop {
                 node.streams.drain(over).await;
-                // Other nodes of a site that is emptied have clients of the same cells for as long.
+                // In a site drain, the site's other nodes still have clients of the same cells
+                // until the spread period ends.
                 if !node.cluster.control().is_emptied_with_others(us) || Instant::now() >= all {
                     node.cluster.set_cleared(true);
                 }
@@ -111,7 +117,7 @@ async fn follow_drains(node: &Running, mut control: StateWatch) {
                 sleep(LATE_EVERY).await;
             }
         };
-        // Resumed, or to be empty sooner.
+        // Wait until the node is resumed or the drain's spread period changes.
         let changed = control.wait_for(|parts| within_ms(parts) != Some(spread_ms));
         tokio::select! {
             biased;
@@ -122,7 +128,8 @@ async fn follow_drains(node: &Running, mut control: StateWatch) {
     }
 }
 
-/// Hands over a group that this node leads and waits until it does not lead any more.
+/// Transfers leadership of a group, if this node leads it, and waits until the transfer completes
+/// or `until` passes.
 async fn hand_over<M: Machine>(
     doors: &Doors,
     group: &GroupHandle<M>,
@@ -145,18 +152,18 @@ async fn hand_over<M: Machine>(
             tracing::warn!(
                 group = name,
                 %error,
-                "leadership is handed to nobody: the group has no leader until another voter is back"
+                "no voter can take over leadership; the group will have no leader until another voter is back"
             );
             return;
         }
         Err(error @ HandOverError::Stopped { .. }) => {
-            tracing::warn!(group = name, %error, "leadership cannot be handed over");
+            tracing::warn!(group = name, %error, "failed to transfer leadership");
             return;
         }
     }
     let other = leadership.wait_for(|leadership| !leadership.is_self);
     match timeout_at(until, other).await {
-        Ok(_) => tracing::info!(group = name, "leadership was handed over"),
-        Err(_) => tracing::warn!(group = name, "nobody took the leadership over in time"),
+        Ok(_) => tracing::info!(group = name, "transferred leadership"),
+        Err(_) => tracing::warn!(group = name, "timed out waiting for another voter to take over leadership"),
     }
 }

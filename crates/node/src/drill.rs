@@ -1,7 +1,10 @@
-//! A drill from within: a node whose lines are dead watches the others on one way that it has left.
-//! Promise: the drill ends at its time, a few seconds after the others have lost a majority without this site, and when
-//! an operator wants it; on that way it asks for nothing else, and nobody counts it as connected.
-//! Not here: dead lines (`outage`), beginning a drill (`status::withdraw`).
+//! The watchdog that ends a site failure drill. An isolated node polls the other sites over a side
+//! channel that bypasses the isolation.
+//!
+//! A drill ends when its duration expires, when an operator ends it, or a few seconds after some
+//! group loses its quorum without this site. The side channel carries no other requests and does
+//! not count as a connection. The `isolation` module blocks the network, and `status::start_drill`
+//! starts drills.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,31 +25,34 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::control::{CONTROL_NAME, StateWatch};
 use crate::doors::{link, millis};
 
-/// Between two looks at the others.
+/// Interval for polling the other sites.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A node that does not answer within this is not there: a connection and a call need three round trips of 250 ms.
+/// Timeout after which a node counts as unreachable. Connecting and making one call takes three
+/// round trips of 250 ms.
 const ASK_WAIT: Duration = Duration::from_secs(1);
-/// An election is over and a node that restarts is back within this; then the others need help. As long as a site must be
-/// worse before it is declared.
+/// How long a group may lack a quorum before the drill is aborted. This is enough for an election
+/// or a node restart, and equals the delay before a site is declared degraded or down.
 const STUCK_FOR: Duration = Duration::from_millis(WORSE_AFTER_MS);
 
-/// What was on its way to a node when the drill ended arrives within this, or its connection is given up with it.
+/// Upper bound on the delay of a start request that was in flight when the drill ended. After this
+/// time it has either arrived or been dropped with its connection.
 const LATE: Duration = Duration::from_secs(10);
 
-/// What a node knows of drills. Cheap to clone.
+/// This node's record of drills. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Drills(Arc<Mutex<Known>>);
 
 #[derive(Default)]
 struct Known {
-    /// Sites that somebody wants back: since when, and who. As many as there are sites.
+    /// The sites whose drill was ended, with the time and the operator. Holds at most one entry per
+    /// site.
     ended: BTreeMap<SiteId, (Instant, String)>,
-    /// The last one that this node went through.
+    /// The most recent drill that isolated this node.
     last: Option<DrillView>,
 }
 
 impl Drills {
-    /// Ends the drill of another site as soon as it asks.
+    /// Records that `by` ended the drill of another site. That site finds out on its next poll.
     pub(crate) fn end(&self, site: SiteId, by: &str) {
         let by = match by {
             "" => "an operator",
@@ -56,8 +62,11 @@ impl Drills {
         self.0.lock().ended.insert(site, entry);
     }
 
-    /// Who has ended a drill that has run for this long. A node to which the call came late begins after the end: that is no
-    /// other drill.
+    /// Returns the operator who ended the site's drill, given that the drill has been running for
+    /// `ran`.
+    ///
+    /// A node that received the start request late may have started after the drill was ended. That
+    /// still counts as the same drill.
     pub(crate) fn ended_by(&self, site: &str, ran: Duration) -> Option<String> {
         let known = self.0.lock();
         let mut ended = known.ended.iter();
@@ -65,7 +74,8 @@ impl Drills {
         (at.elapsed() < ran + LATE).then(|| by.clone())
     }
 
-    /// Why no other drill of a site can begin yet: it would be over at once.
+    /// Returns the reason that a new drill of the site cannot start yet: a recent end request would
+    /// end it immediately.
     pub(crate) fn still_ends(&self, site: &str) -> Option<String> {
         let by = self.ended_by(site, Duration::ZERO)?;
         let seconds = LATE.as_secs();
@@ -74,7 +84,7 @@ impl Drills {
         ))
     }
 
-    /// The last one that this node went through.
+    /// Returns the most recent drill that isolated this node.
     pub(crate) fn last(&self) -> Option<DrillView> {
         self.0.lock().last.clone()
     }
@@ -84,16 +94,17 @@ impl Drills {
     }
 }
 
-/// Watches the others from a site that is away.
+/// Monitors the rest of the cluster from a node that is isolated by a drill.
 pub(crate) struct Lookout {
-    /// The network without the dead lines.
+    /// The underlying network, which bypasses the isolation.
     pub(crate) network: Arc<dyn Network>,
     pub(crate) identity: Identity,
     pub(crate) control: StateWatch,
 }
 
 impl Lookout {
-    /// Resolves when the site is needed or wanted, and says why.
+    /// Waits until the drill must end early, because an operator ended it or a group lost its
+    /// quorum, and returns the reason.
     pub(crate) async fn called_back(&self, began: Instant) -> String {
         let mut stuck_since = None;
         loop {
@@ -102,7 +113,7 @@ impl Lookout {
             let answers = self.ask(&parts, began.elapsed()).await;
             let mut ended = answers.values().map(|answer| &answer.ended_by);
             if let Some(by) = ended.find(|by| !by.is_empty()) {
-                return format!("{by} ended it");
+                return format!("ended by {by}");
             }
             let Some(stuck) = self.stuck(&parts, &answers) else {
                 stuck_since = None;
@@ -110,7 +121,7 @@ impl Lookout {
             };
             if stuck_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_FOR {
                 let site = &self.identity.site;
-                return format!("{stuck} had no majority without {site}");
+                return format!("{stuck} had no quorum without {site}");
             }
         }
     }
@@ -132,7 +143,7 @@ impl Lookout {
         })
     }
 
-    /// What the nodes of other sites say, as far as they answer.
+    /// Polls the nodes at the other sites and returns the responses that arrive in time.
     async fn ask(
         &self,
         parts: &ControlParts,
@@ -164,7 +175,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_end_holds_for_whoever_begins_late_and_for_no_other_drill() {
+    async fn end_request_covers_late_starters_but_not_later_drills() {
         let drills = Drills::default();
         let second = Duration::from_secs(1);
         assert_eq!(drills.ended_by("fra", second), None);
@@ -173,11 +184,11 @@ mod tests {
         assert_eq!(drills.ended_by("fra", second * 5).as_deref(), Some("mia"));
         assert_eq!(drills.ended_by("sha", second * 5), None);
         let late = drills.ended_by("fra", second / 2);
-        assert_eq!(late.as_deref(), Some("mia"), "the call was on its way");
-        let why = drills.still_ends("fra").expect("the next one has to wait");
+        assert_eq!(late.as_deref(), Some("mia"), "the start request was still in flight");
+        let why = drills.still_ends("fra").expect("the next drill must wait");
         assert_eq!(why, "mia ended a drill of fra less than 10 s ago");
         tokio::time::advance(LATE).await;
         assert_eq!(drills.still_ends("fra"), None);
-        assert_eq!(drills.ended_by("fra", second / 2), None, "another one");
+        assert_eq!(drills.ended_by("fra", second / 2), None, "a later drill is not affected");
     }
 }

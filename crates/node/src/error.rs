@@ -1,151 +1,158 @@
-//! Why a node does not start.
-//! Promise: each sentence says what happened and what to do next.
-//! Not here: problems of a running node (`status`).
+//! Errors that prevent a node from starting.
+//!
+//! Each message states what failed and what to do next. Problems on a running node are reported by
+//! the `status` module.
 
 use std::io;
 use std::net::SocketAddr;
 
 use crate::config::ConfigProblem;
 
-/// Why a node was not founded, did not join or did not start.
+/// An error from bootstrapping a cluster, joining one or starting a node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The configuration cannot work.
-    #[error("the configuration cannot work: {}", list(.0))]
+    /// The node configuration is invalid.
+    #[error("invalid node configuration: {}", list(.0))]
     Config(Vec<ConfigProblem>),
-    /// The data directory was refused.
+    /// The data directory could not be opened or claimed.
     #[error(transparent)]
     DataDir(#[from] store::DataDirError),
-    /// The directory belongs to a cluster already.
+    /// `init` was run on a data directory that already belongs to a cluster.
     #[error(
-        "the data directory {dir} belongs to node {node} of cluster {cluster} already; start it with \
-         `antiphon serve`, or name an empty directory"
+        "data directory {dir} is already initialized for node {node} of cluster {cluster}; start \
+         that node with `antiphon serve`, or use an empty directory"
     )]
     AlreadyInitialised {
-        /// The directory.
+        /// The path of the data directory.
         dir: String,
-        /// The node's name.
+        /// The name of the node that owns the directory.
         node: String,
-        /// The cluster's id.
+        /// The ID of that node's cluster.
         cluster: String,
     },
-    /// The directory belongs to no cluster, and none to join is named.
+    /// The data directory is not initialized, and no seed nodes are configured.
     #[error(
-        "the data directory {dir} belongs to no cluster yet; found one with `antiphon init`, or name a member of \
-         one to join: cluster.join = [\"host:7401\"]"
+        "data directory {dir} does not belong to a cluster yet; create a cluster with `antiphon \
+         init`, or join one by setting cluster.join = [\"host:7401\"]"
     )]
     NoCluster {
-        /// The directory.
+        /// The path of the data directory.
         dir: String,
     },
-    /// Configuration and data directory disagree.
+    /// The configuration does not match the node identity stored in the data directory.
     #[error(
-        "{key} is \"{configured}\" in the configuration and \"{kept}\" in the data directory {dir}; a directory \
-         belongs to one node: correct the key, or name another directory"
+        "{key} is \"{configured}\" in the configuration but \"{kept}\" in data directory {dir}; \
+         a data directory belongs to one node, so correct the setting or use a different \
+         directory"
     )]
     IdentityDiffers {
-        /// The key.
+        /// The configuration key that differs.
         key: &'static str,
         /// The value in the configuration.
         configured: String,
-        /// The value in the directory.
+        /// The value stored in the data directory.
         kept: String,
-        /// The directory.
+        /// The path of the data directory.
         dir: String,
     },
-    /// The floor plan given at founding has faults.
-    #[error("the floor plan has faults: {}", .0.join("; "))]
+    /// The routing configuration passed to `init` is invalid.
+    #[error("invalid routing configuration: {}", .0.join("; "))]
     FloorPlan(Vec<String>),
-    /// An address could not be listened on.
-    #[error("{key} = {address} cannot be listened on: {}", why(.source))]
+    /// A listen address could not be bound.
+    #[error("{key} = {address} could not be bound: {}", why(.source))]
     Listen {
-        /// The key.
+        /// The configuration key that sets the address.
         key: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// The system's words.
+        /// The operating system error.
         source: io::Error,
     },
-    /// The seeds are of another cluster than the data directory.
+    /// The seed nodes belong to a different cluster than the data directory.
     #[error(
-        "the data directory {dir} belongs to another cluster than the nodes to join: {message}; give the node an empty directory, or take the seeds out of cluster.join"
+        "data directory {dir} and the seed nodes in cluster.join belong to different clusters \
+         ({message}); use an empty directory to join the seeds' cluster, or remove them from \
+         cluster.join"
     )]
     OtherCluster {
-        /// The directory.
+        /// The path of the data directory.
         dir: String,
-        /// What a seed said.
+        /// The error message from the seed node.
         message: String,
     },
-    /// The cluster refused the node, for good.
-    #[error("the cluster refused this node: {reason}: {message}")]
+    /// The cluster rejected the join request, and retrying will not help.
+    #[error("the cluster refused this node's join request: {reason}: {message}")]
     JoinRefused {
-        /// The stable reason.
+        /// The stable, machine-readable reason code.
         reason: String,
-        /// The same as a sentence.
+        /// The human-readable explanation.
         message: String,
     },
-    /// No member of the cluster could be asked in time.
-    #[error("no node of {seeds} answered within {waited_s} s, the last said: {last}")]
+    /// No seed node accepted the join request before the timeout.
+    #[error("could not join the cluster through {seeds} within {waited_s} s (last error: {last}); check \
+     that these are the peer addresses of running nodes and that the cluster has a quorum")]
     JoinUnanswered {
-        /// The addresses.
+        /// The seed addresses, separated by commas.
         seeds: String,
-        /// How long was waited, in seconds.
+        /// The time spent retrying, in seconds.
         waited_s: u64,
-        /// The last failure.
+        /// The error from the last attempt.
         last: String,
     },
-    /// The node's log of a group that ran before is empty.
+    /// The log of a Raft group that previously ran on this node is empty.
     #[error(
-        "{group} ran before on this node and its log in {dir} is empty; a node that lost its log may vote twice, so \
-         it does not start. {}",
+        "{group} previously ran on this node, but its log in {dir} is empty; refusing to start \
+         because a node that lost its log could vote twice. {}",
         store::OpenError::INSTEAD
     )]
     LogLost {
-        /// The group.
+        /// The name of the Raft group.
         group: String,
-        /// The directory.
+        /// The path of the data directory.
         dir: String,
     },
-    /// The node was replaced for damaged data before, and its data is damaged again.
+    /// The node's data is corrupt, and the node was already replaced once for corruption on this
+    /// disk.
     #[error(
-        "{damage}. That happened on this disk before, so the node is not replaced by itself again: look at the disk; if it \
-         is sound, remove {folder}, where the data of then lies, and start the node once more"
+        "{damage}. Data on this disk was corrupted before, so the node will not be replaced \
+         automatically again. Check the disk; if it is healthy, remove {folder} (the previously \
+         corrupted data) and restart the node"
     )]
     DamagedAgain {
-        /// What is wrong now.
+        /// A description of the current corruption.
         damage: String,
-        /// The folder with the data of before.
+        /// The directory that holds the previously corrupted data.
         folder: String,
     },
-    /// The log could not be opened.
+    /// The write-ahead log could not be opened.
     #[error(transparent)]
     Log(#[from] store::OpenError),
-    /// The snapshots could not be opened.
+    /// The snapshot store could not be opened.
     #[error(transparent)]
     Snapshots(#[from] store::SnapshotError),
-    /// The authorities for a collector of traces could not be read.
+    /// The CA certificates for an external service, such as a trace collector, could not be read.
     #[error(
-        "the authorities for the service in {key} cannot be read from {files}: {why}; name in {key}_ca_file a PEM \
-         file with the certificate of the authority that signed the service's"
+        "cannot read the CA certificates for {key} from {files}: {why}; set {key}_ca_file to a \
+         PEM file containing the CA that signed the service's certificate"
     )]
     Authorities {
-        /// The key that names the service.
+        /// The configuration key that sets the service's address.
         key: &'static str,
-        /// The file, or all in which a system may have them.
+        /// The configured CA file, or all the system locations that were searched.
         files: String,
-        /// What is wrong.
+        /// The cause of the failure.
         why: String,
     },
-    /// A group did not start.
+    /// A Raft group failed to start.
     #[error(transparent)]
     Group(#[from] raft::StartError),
-    /// A group was not initialised.
-    #[error("a group was not initialised: {0}")]
+    /// A Raft group's membership could not be initialized.
+    #[error("failed to initialize a Raft group: {0}")]
     Members(#[from] raft::MemberError),
-    /// The disk failed.
-    #[error("the disk refused: {0}")]
+    /// An I/O operation failed.
+    #[error("I/O error: {0}")]
     Disk(#[from] io::Error),
-    /// The services could not be built.
+    /// The gRPC services could not be built.
     #[error(transparent)]
     Routes(#[from] api::RoutesError),
 }
@@ -158,15 +165,16 @@ fn list(problems: &[ConfigProblem]) -> String {
         .join("; ")
 }
 
-/// The system's words where there is nothing better to say.
+/// Returns actionable advice for common bind errors, and the operating system's message for all
+/// others.
 fn why(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "it is in use by another process; stop it or choose another port".to_owned()
+            "the port is in use by another process; stop it or choose another port".to_owned()
         }
-        io::ErrorKind::AddrNotAvailable => "this machine has no such address".to_owned(),
+        io::ErrorKind::AddrNotAvailable => "this machine has no interface with that address".to_owned(),
         io::ErrorKind::PermissionDenied => {
-            "ports below 1024 need a privilege: choose a higher one".to_owned()
+            "permission denied; ports below 1024 require elevated privileges, so choose a higher port".to_owned()
         }
         _ => error.to_string(),
     }
@@ -177,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_in_use_is_advised_on_once() {
+    fn port_in_use_advice_is_not_duplicated() {
         let said =
             "port 7400 of 127.0.0.1 is in use by another process; stop it or choose another port";
         let error = NodeError::Listen {
@@ -187,8 +195,8 @@ mod tests {
         };
         assert_eq!(
             error.to_string(),
-            "listen.api = 127.0.0.1:7400 cannot be listened on: it is in use by another process; stop it or \
-             choose another port"
+            "listen.api = 127.0.0.1:7400 could not be bound: the port is in use by another \
+             process; stop it or choose another port"
         );
     }
 }

@@ -1,6 +1,7 @@
-//! Small files of the data directory beside log and snapshots, over the disk seam.
-//! Promise: a file is there completely and durably, or not at all.
-//! Not here: identity (`store`), what the files mean (`found`, `join`, `cells`).
+//! Reads and writes small metadata files in the data directory through the disk abstraction.
+//!
+//! Writes are atomic and durable. The `bootstrap`, `join` and `cells` modules define the file
+//! contents, and the `storage` crate stores the node identity.
 
 use std::io;
 use std::path::Path;
@@ -8,10 +9,10 @@ use std::path::Path;
 use bytes::Bytes;
 use runtime::{Create, DiskLane, Env, Open};
 
-/// Far above a floor plan of 1 MiB with its envelope.
+/// Maximum size to read. Well above a 1 MiB routing configuration plus its envelope.
 const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The content of a file, or `None` if there is none.
+/// Returns the content of a file, or `None` if it does not exist.
 pub(crate) async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
     let open = Open {
         create: Create::Never,
@@ -24,7 +25,7 @@ pub(crate) async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
     }
 }
 
-/// Writes a file durably, replacing it.
+/// Atomically and durably creates or replaces a file.
 pub(crate) async fn write(env: &Env, dir: &Path, name: &str, content: Bytes) -> io::Result<()> {
     let draft = dir.join(format!("{name}.new"));
     let open = Open {
@@ -40,7 +41,7 @@ pub(crate) async fn write(env: &Env, dir: &Path, name: &str, content: Bytes) -> 
     env.disk.sync_dir(dir).await
 }
 
-/// Removes a file durably; one that is not there is no error.
+/// Durably removes a file. Succeeds if the file does not exist.
 pub(crate) async fn remove(env: &Env, dir: &Path, name: &str) -> io::Result<()> {
     match env.disk.remove(&dir.join(name)).await {
         Ok(()) => env.disk.sync_dir(dir).await,

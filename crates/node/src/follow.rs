@@ -1,6 +1,8 @@
-//! What every node does as the control state moves on: addresses, connections, its own record.
-//! Promise: level-triggered; what was missed once is made up for at the next change.
-//! Not here: the leader's duties (`control::reconcile`), cells (`cells`).
+//! Background tasks that keep a node in sync with the control state: peer addresses, peer
+//! connections and the node's own record.
+//!
+//! The tasks are level-triggered, so a missed update is picked up on the next change. The leader's
+//! tasks are in `control::reconcile`, and cell replicas are managed in `cells`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +25,16 @@ use crate::join::Advertised;
 use crate::listener::Room;
 use crate::start::Running;
 
-/// One attempt to announce.
+/// Timeout for one announcement.
 const ANNOUNCE_WAIT: Duration = Duration::from_secs(5);
-/// Pause after an attempt that failed.
+/// Delay before retrying a failed announcement.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(500);
-/// How long the control replica of a restarted node, and then its cells, may take to apply what the log holds before the
-/// node is ready regardless: a log of 256 MiB beside its snapshot in a few seconds.
+/// How long a restarted node waits for log replay before it becomes ready anyway. Applies once to
+/// the control replica and once to the cells. Replaying 256 MiB of log on top of a snapshot takes a
+/// few seconds.
 const RECOVERY_WAIT: Duration = Duration::from_secs(10);
 
-/// Takes over what changes in the configuration while the node runs.
+/// Applies reloaded connection limits to the API server until `stop` is canceled.
 pub(crate) async fn settings(mut config: watch::Receiver<Config>, node: Arc<Running>, stop: Stop) {
     loop {
         let room = room(&config.borrow_and_update());
@@ -44,7 +47,7 @@ pub(crate) async fn settings(mut config: watch::Receiver<Config>, node: Arc<Runn
     }
 }
 
-/// What the configuration gives clients.
+/// Returns the client connection limits from the configuration.
 pub(crate) fn room(config: &Config) -> Room {
     Room {
         connections: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
@@ -52,7 +55,7 @@ pub(crate) fn room(config: &Config) -> Room {
     }
 }
 
-/// Keeps addresses and connections as the control state says.
+/// Keeps the peer address directory and the peer connections in sync with the control state.
 pub(crate) async fn addresses(
     mut control: StateWatch,
     us: u64,
@@ -87,7 +90,8 @@ pub(crate) async fn addresses(
     }
 }
 
-/// Tells the control group where this node listens whenever its record says otherwise.
+/// Announces this node's addresses and version to the control group whenever its record there is
+/// out of date.
 pub(crate) async fn announce(
     env: Env,
     mut control: StateWatch,
@@ -140,16 +144,18 @@ async fn announce_once(us: u64, advertised: &Advertised, doors: &Doors) -> bool 
         Err(refusal) => {
             tracing::warn!(
                 reason = refusal.message,
-                "this node's addresses could not be announced"
+                "failed to announce this node's addresses to the control group"
             );
             false
         }
     }
 }
 
-/// Waits until the replicas here have applied what was committed when they started, so that a
-/// restarted node does not read backwards. Without a quorum nobody can tell: then the node goes on,
-/// and says so. A control group without one takes none of the cells' time.
+/// Waits until the local replicas have applied everything that was committed when they started, so
+/// that a restarted node does not serve older state than before.
+///
+/// Without a quorum this cannot be confirmed, so the function logs a warning after a timeout and
+/// returns. The control group and the cells have separate timeouts.
 pub(crate) async fn caught_up(control: &Known, cells: &Cells) {
     let mut late = Vec::new();
     if !control.soon(RECOVERY_WAIT).await {
@@ -164,6 +170,6 @@ pub(crate) async fn caught_up(control: &Known, cells: &Cells) {
     }
     if !late.is_empty() {
         let groups = late.join(", ");
-        tracing::warn!(groups, "a replica has not caught up with its log in time");
+        tracing::warn!(groups, "timed out waiting for replicas to catch up with their logs");
     }
 }

@@ -1,7 +1,8 @@
-//! Founding a cluster, and what a node writes beside its identity.
-//! Promise: a cluster is founded once; the founder brings the first floor plan in, also when it is
-//! restarted in between.
-//! Not here: joining (`join`), the control group's side (`control::reconcile`).
+//! Bootstraps a new cluster, and checks a node's stored identity against its configuration.
+//!
+//! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
+//! configuration even if it restarts partway through. The `control::reconcile` module proposes the
+//! bootstrap commands, and `join` adds further nodes.
 
 use std::path::Path;
 
@@ -16,22 +17,23 @@ use crate::error::NodeError;
 use crate::files;
 use crate::replace;
 
-/// What the founder keeps until the control group knows it.
+/// The file that holds the bootstrap settings until the control group has committed them.
 const FOUNDING_FILE: &str = "founding.toml";
 
-/// How a cluster is founded.
+/// Options for bootstrapping a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct InitOptions {
-    /// The timing profile of the whole cluster; `None` is `lan`.
+    /// The cluster-wide timing profile. If `None`, the profile in the node configuration is used,
+    /// which defaults to `lan`.
     pub profile: Option<Profile>,
-    /// The first floor plan as TOML; `None` is the sample plan.
+    /// The initial routing configuration as TOML. If `None`, the sample configuration is used.
     pub floor: Option<String>,
-    /// All sites share one cell, so that a customer waits in one line with all others; else each site has its
-    /// own, which goes on by itself. Cannot be changed later.
+    /// If true, all sites share one cell, so each queue has a single global order. Otherwise each
+    /// site gets its own cell, which operates independently. Cannot be changed later.
     pub one_cell: bool,
 }
 
-/// What the founder will propose.
+/// The settings that the bootstrap node proposes to the control group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Founding {
     pub(crate) cluster_name: String,
@@ -41,8 +43,10 @@ pub(crate) struct Founding {
 }
 
 impl Founding {
-    /// What is still to be proposed, if this node founded the cluster. A node that joined one has
-    /// nothing to found, whatever an interrupted `init` left in its directory.
+    /// Loads the pending bootstrap settings, if this node bootstrapped the cluster.
+    ///
+    /// Returns `None` for a node that joined, even if an interrupted `init` left a bootstrap file
+    /// in its directory.
     pub(crate) async fn load(
         env: &Env,
         dir: &Path,
@@ -59,16 +63,18 @@ impl Founding {
         Ok(Some(founding))
     }
 
-    /// Forgets it: the control group has it all.
+    /// Removes the bootstrap file once it is no longer needed.
     pub(crate) async fn done(env: &Env, dir: &Path) -> std::io::Result<()> {
         files::remove(env, dir, FOUNDING_FILE).await
     }
 }
 
-/// Founds a cluster in an empty data directory; `run` then starts its first node.
+/// Bootstraps a new cluster in an empty data directory. Call `run` afterward to start its first
+/// node.
 ///
 /// # Errors
-/// See [`NodeError`]; nothing was changed when the floor plan or the configuration has faults.
+/// See [`NodeError`]. Nothing is written if the node configuration or the routing configuration is
+/// invalid.
 pub async fn init(config: &Config, env: &Env, options: InitOptions) -> Result<Identity, NodeError> {
     let problems = config.problems();
     if !problems.is_empty() {
@@ -108,7 +114,8 @@ pub async fn init(config: &Config, env: &Env, options: InitOptions) -> Result<Id
     Ok(identity)
 }
 
-/// Configuration and identity must name the same node.
+/// Checks that the configured site, node name and timing profile match the identity stored in the
+/// data directory.
 pub(crate) fn check_identity(config: &Config, identity: &Identity) -> Result<(), NodeError> {
     let each = [
         ("site.name", &config.site.name, &identity.site),
@@ -121,7 +128,7 @@ pub(crate) fn check_identity(config: &Config, identity: &Identity) -> Result<(),
     ];
     for (key, configured, kept) in each {
         let came_back = key == "node.name" && replace::came_back_as(configured, kept);
-        // Empty means that the configuration does not say.
+        // An empty value means that the key is not set.
         if !configured.is_empty() && configured != kept && !came_back {
             let dir = config.node.data_dir.clone();
             return Err(NodeError::IdentityDiffers {

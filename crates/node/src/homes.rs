@@ -1,6 +1,9 @@
-//! Which cell is whose home, and what a cell is told of it, as this node's control replica says.
-//! Promise: every call reads the newest state that has reached this node; nothing is remembered.
-//! Not here: the map itself (`domain::control`), the cell's own word on it (`domain::cell`).
+//! Maps customers and agents to cells, and exposes the control state to the cells, based on the
+//! local control replica.
+//!
+//! Every call reads the latest state that this node has applied, and nothing is cached. The
+//! `topology` crate defines the shard map, and the `acd` crate enforces each cell's own record of
+//! what it owns.
 
 use std::time::Duration;
 
@@ -27,21 +30,23 @@ use crate::control::{CONTROL_NAME, ControlMachine, StateWatch};
 use crate::doors::presence::Presence;
 use crate::refuse::{self, field_invalid, refusal};
 
-/// Retry hint where the map names a cell that has not reached this node, in milliseconds: the control
-/// group's entry is on its way.
+/// Retry hint, in milliseconds, for when the shard map refers to a cell whose control group entry
+/// has not reached this node yet.
 const RETRY_CELL_MS: u64 = 250;
 
-/// A list over all cells waits no longer for the control group: without a quorum it may never say which there are.
+/// Maximum time that a cross-cell listing waits for the control replica to catch up. Without a
+/// quorum it may never learn the full set of cells.
 const SETTLED_WAIT: Duration = Duration::from_secs(1);
-/// One look at whether the control replica has caught up.
+/// Timeout for one check of whether the control replica has caught up.
 const LOOK_WAIT: Duration = Duration::from_secs(1);
 
-/// Whether this node knows all cells: its control replica has caught up with the group since the node started.
+/// Tracks whether the local control replica has caught up since the node started, and therefore
+/// knows all cells.
 #[derive(Clone)]
 pub(crate) struct Known(watch::Receiver<bool>);
 
 impl Known {
-    /// Finds out, until `stop`.
+    /// Spawns a task that waits for the control replica to catch up, until `stop` is canceled.
     pub(crate) fn follow(env: &Env, group: GroupHandle<ControlMachine>, stop: Stop) -> Self {
         let (says, known) = watch::channel(false);
         let finding = async move {
@@ -51,24 +56,25 @@ impl Known {
         let finding = async move {
             stop.unless(finding).await;
         };
-        env.edge.spawn("known cells", finding).detach();
+        env.edge.spawn("control catch-up", finding).detach();
         Self(known)
     }
 
-    /// Waits until it does, no longer than `within`; whether it does.
+    /// Waits up to `within` for the control replica to catch up. Returns true if it has.
     pub(crate) async fn soon(&self, within: Duration) -> bool {
         let mut known = self.0.clone();
         let found = timeout(within, known.wait_for(|known| *known)).await;
         found.is_ok_and(|found| found.is_ok())
     }
 
-    /// Who has not said yet which cells there are.
+    /// Returns the control group's name if the local replica has not caught up yet, in which case
+    /// the set of cells may be incomplete.
     pub(crate) fn untold(&self) -> Option<String> {
         (!*self.0.borrow()).then(|| CONTROL_NAME.to_owned())
     }
 }
 
-/// Finds homes for the edge of this node.
+/// Resolves the home cell of customers and agents for this node's edge.
 pub(crate) struct ControlHomes {
     control: StateWatch,
     known: Option<Known>,
@@ -82,7 +88,8 @@ impl ControlHomes {
         }
     }
 
-    /// The same for whoever lists what all cells have.
+    /// Makes cross-cell listings wait for the control replica to catch up, and report if it has
+    /// not.
     pub(crate) fn for_lists(self, known: Known) -> Self {
         let known = Some(known);
         Self { known, ..self }
@@ -126,7 +133,7 @@ impl api::Homes for ControlHomes {
         let agent = AgentId::new(agent).ok();
         let parts = self.control.latest();
         let seat = agent.and_then(|agent| parts.seat_of(&agent));
-        // Whom nobody knows is refused there.
+        // Send unknown agents to the first cell, which refuses them.
         seat.unwrap_or(Seat {
             cell: parts.buckets.first.unwrap_or(FIRST_CELL),
             since: LogIndex(0),
@@ -169,7 +176,7 @@ fn running(control: &StateWatch) -> Vec<CellId> {
     running.map(|(id, _)| *id).collect()
 }
 
-/// What the leaders of this node's cells copy from the control group.
+/// Supplies the control state that local cell leaders copy into their cells.
 pub(crate) struct ControlRegistry {
     control: StateWatch,
 }
@@ -188,7 +195,8 @@ impl Registry for ControlRegistry {
 
     fn buckets(&self, cell: CellId) -> Option<HeldBuckets> {
         let parts = self.control.latest();
-        // While none runs, regions still go to cells that are made for them.
+        // Until some cell is running, regions may still be assigned to cells that are being created
+        // for them.
         if !parts.cells.values().any(|cell| cell.running) {
             return None;
         }
@@ -196,7 +204,8 @@ impl Registry for ControlRegistry {
     }
 }
 
-/// What is wrong on our side: by this node's own connections, and by what is declared of sites.
+/// Detects outages on the server side, based on this node's connections and the recorded health of
+/// sites.
 pub(crate) struct Outages {
     presence: Presence,
     control: StateWatch,
@@ -223,7 +232,7 @@ impl Faults for Outages {
     }
 }
 
-/// The cells beside one.
+/// Gives one cell's router information about the other cells.
 pub(crate) struct ControlNeighbours {
     control: StateWatch,
     cell: CellId,
@@ -278,7 +287,8 @@ mod tests {
 
     const TWO: CellId = CellId(2);
 
-    /// The sample plan; cell 2 holds the upper half of the buckets of the account's region.
+    /// Builds a control state with the sample routing configuration, in which cell 2 owns the upper
+    /// half of the buckets of the account's region.
     fn two_cells(account: &str) -> ControlParts {
         let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         let region = plan.accounts[&AccountId::new(account).unwrap()]
@@ -327,13 +337,13 @@ mod tests {
     }
 
     #[test]
-    fn customers_of_one_account_are_sent_to_the_cells_of_their_buckets() {
+    fn customers_are_routed_to_the_cell_that_owns_their_bucket() {
         let (_says, homes) = homes(two_cells(&account()));
         assert_eq!(cells_of(&homes), [FIRST_CELL, TWO]);
     }
 
     #[test]
-    fn an_agent_stays_in_one_cell_when_the_site_gets_its_own_later() {
+    fn agent_maps_to_one_cell_before_and_after_its_site_gets_a_cell() {
         let mut parts = two_cells(&account());
         let plan = Arc::clone(&parts.plans[0].plan);
         let region = parts.buckets.regions.keys().next().unwrap().clone();
@@ -354,21 +364,21 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_everywhere_reaches_a_cell_that_is_about_to_run() {
+    fn all_cells_includes_a_cell_that_is_not_running_yet() {
         let mut parts = two_cells(&account());
         parts.cells.get_mut(&TWO).unwrap().running = false;
         let (_says, homes) = homes(parts);
         assert_eq!(
             cells_of(&homes),
             [FIRST_CELL, TWO],
-            "customers are sent there"
+            "customers are already routed to the new cell"
         );
         assert_eq!(homes.all_cells(), [FIRST_CELL, TWO]);
         assert_eq!(homes.cells(), [FIRST_CELL]);
     }
 
     #[test]
-    fn with_one_cell_everybody_goes_to_it() {
+    fn single_cell_receives_all_customers() {
         let mut parts = two_cells(&account());
         parts.cells.remove(&TWO);
         for cells in parts.buckets.regions.values_mut() {
@@ -379,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_that_has_not_reached_this_node_and_none_at_all_are_refused_with_a_retry_hint() {
+    fn unknown_or_missing_cell_is_refused_with_a_retry_hint() {
         let mut parts = two_cells(&account());
         parts.cells.remove(&FIRST_CELL);
         parts.cells.remove(&TWO);
@@ -394,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_the_cells_that_run_beside_ours() {
+    fn peer_cells_are_the_other_running_cells() {
         use router::Neighbours as _;
         let mut parts = two_cells(&account());
         let (says, control) = watch::channel(Arc::new(parts.clone()));
@@ -406,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cells_leader_learns_versions_and_buckets_from_the_control_group() {
+    fn registry_reports_versions_and_buckets_from_the_control_state() {
         let mut parts = two_cells(&account());
         let node = Node {
             name: "sha-n1".parse().unwrap(),
@@ -436,7 +446,7 @@ mod tests {
         assert_eq!(
             registry.buckets(TWO),
             None,
-            "before the first cell nobody knows"
+            "buckets are unknown until a cell is running"
         );
     }
 }

@@ -1,7 +1,9 @@
-//! A node seen from within its process: what its replicas have, for whoever runs several nodes and judges them.
-//! Promise: looking changes nothing and waits for no lane of the node, and what it shows may be a moment old; what comes late
-//! (`hear`, `propose_late`) changes nothing either in a node that is right.
-//! Not here: what operators and clients see (`status`, `api`).
+//! In-process access to a node's replicas, for simulators and test harnesses that run several nodes
+//! and check invariants.
+//!
+//! Inspection has no side effects and does not wait on the node's executors, so results may be
+//! slightly stale. `inject_call` and `propose_late` simulate delayed messages, which have no effect
+//! on a correct node. Operators and clients use the `status` module and the `api` crate instead.
 
 use std::sync::Arc;
 
@@ -18,18 +20,19 @@ use store::{Chain, GroupId, Health, Kept, Record, Wal, WalError};
 use crate::control::CONTROL_GROUP;
 use crate::start::Running;
 
-/// A replica of one group as a look at all of them shows it.
+/// A point-in-time observation of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Look {
-    /// The group; 0 is the control group, others are cells.
+    /// The Raft group ID: 0 for the control group, otherwise a cell ID.
     pub group: u32,
-    /// How far the replica is, and who leads it.
+    /// The replica's log progress and its view of the leader.
     pub standing: Standing,
-    /// Of a cell, the entry that its state holds for, and the machine chain there.
+    /// For a cell, the last applied index and the state machine's hash chain at that index. `None`
+    /// for the control group.
     pub state: Option<(u64, [u8; 16])>,
 }
 
-/// The replicas of one running node.
+/// Inspects the replicas of one running node.
 #[derive(Clone)]
 pub struct Inside {
     running: Arc<Running>,
@@ -40,7 +43,8 @@ impl Inside {
         Self { running }
     }
 
-    /// The groups of which the node has a replica, in order; 0 is the control group, others are cells.
+    /// Returns the IDs of the groups that have a replica on this node, in order. 0 is the control
+    /// group and the rest are cells.
     #[must_use]
     pub fn groups(&self) -> Vec<u32> {
         let cells = self.running.cells.all();
@@ -48,7 +52,7 @@ impl Inside {
         std::iter::once(CONTROL_GROUP).chain(cells).collect()
     }
 
-    /// A look at each replica, in the order of `groups`: cheap enough to be taken again and again.
+    /// Observes each replica, in the same order as `groups`. Cheap enough to call repeatedly.
     #[must_use]
     pub fn look(&self) -> Vec<Look> {
         let control = Look {
@@ -68,13 +72,14 @@ impl Inside {
         std::iter::once(control).chain(cells).collect()
     }
 
-    /// Of how many groups the node keeps files: of a cell that it has left, the last snapshot.
+    /// Returns the number of groups that have files on this node. This includes cells that the node
+    /// has left, whose last snapshot remains.
     #[must_use]
     pub fn kept_groups(&self) -> usize {
         1 + self.running.cells.with_left().len()
     }
 
-    /// The replica's own account of its group, if there is one here.
+    /// Returns the Raft status of the group's local replica, if there is one.
     #[must_use]
     pub fn status(&self, group: u32) -> Option<GroupStatus> {
         if group == CONTROL_GROUP {
@@ -84,34 +89,39 @@ impl Inside {
         Some(cell.group.status())
     }
 
-    /// The node's id.
+    /// Returns the node ID.
     #[must_use]
     pub fn node_id(&self) -> u64 {
         self.running.identity.node_id
     }
 
-    /// Up to which entry of a cell the node's archive was told to hold everything that had ended; 0 for none.
+    /// Returns the cell's log index up to which all ended conversations have been written to the
+    /// local archive, or 0 if none have.
     #[must_use]
     pub fn archived(&self, cell: CellId) -> u64 {
         let cell = self.running.cells.get(cell);
         cell.map_or(0, |cell| cell.archive.written_upto())
     }
 
-    /// Customers' messages that the node keeps and that have not got through yet.
+    /// Returns the number of spooled customer messages on this node that have not been delivered
+    /// yet.
     #[must_use]
     pub fn stored_messages(&self) -> usize {
         self.running.spool.waiting()
     }
 
-    /// The last entry of the group's log here, 0 for none.
+    /// Returns the index of the last entry in the group's local log, or 0 if the log is empty.
     #[must_use]
     pub fn last_log(&self, group: u32) -> u64 {
         let last = self.running.wal.group(GroupId(group)).last();
         last.map_or(0, |last| last.index)
     }
 
-    /// Whether the group's log here has written the entry at `index` and still has it: a node applies what others have committed
-    /// before that, and a full disk has no room for it.
+    /// Returns true if the entry at `index` has been written to the group's local log and not
+    /// purged.
+    ///
+    /// A node can apply an entry that its peers committed before writing it locally, and a full
+    /// disk prevents the write.
     #[must_use]
     pub fn is_written(&self, group: u32, index: u64) -> bool {
         self.running
@@ -121,14 +131,16 @@ impl Inside {
             .is_some()
     }
 
-    /// The last entry that the group's log here has thrown away, 0 for none.
+    /// Returns the index of the last entry purged from the group's local log, or 0 if none was
+    /// purged.
     #[must_use]
     pub fn purged(&self, group: u32) -> u64 {
         let purged = self.running.wal.group(GroupId(group)).purged();
         purged.map_or(0, |purged| purged.index)
     }
 
-    /// Why the node's log acknowledges nothing any more, if it has failed.
+    /// Returns the failure reason if the write-ahead log has failed and no longer acknowledges
+    /// writes.
     #[must_use]
     pub fn log_failure(&self) -> Option<Arc<str>> {
         match &*self.running.wal.health().borrow() {
@@ -137,13 +149,13 @@ impl Inside {
         }
     }
 
-    /// What the group's log here keeps of an entry, durable or not.
+    /// Returns what the group's local log holds for an entry, whether or not it is durable yet.
     #[must_use]
     pub fn kept(&self, group: u32, index: u64) -> Kept {
         self.running.wal.group(GroupId(group)).kept(index)
     }
 
-    /// Who leads the group, as far as this node knows.
+    /// Returns the local replica's view of the group's leadership.
     #[must_use]
     pub fn leadership(&self, group: u32) -> Option<Leadership> {
         if group == CONTROL_GROUP {
@@ -153,7 +165,7 @@ impl Inside {
         Some(*cell.group.leadership().borrow())
     }
 
-    /// Why the replica of a cell serves nothing, if it has stopped.
+    /// Returns the reason that the cell's local replica halted, if it has.
     #[must_use]
     pub fn halted(&self, cell: CellId) -> Option<Arc<Halt>> {
         let cell = self.running.cells.get(cell)?;
@@ -161,26 +173,30 @@ impl Inside {
         halted.borrow().clone()
     }
 
-    /// Reads the state of a cell, and the index that it holds for. The reader must be quick: entries wait.
+    /// Calls `read` with a cell's state and its last applied index. `read` must return quickly,
+    /// because it blocks new entries from being applied.
     pub fn with_cell<T>(&self, cell: CellId, read: impl FnOnce(&Cell, LogIndex) -> T) -> Option<T> {
         let cell = self.running.cells.get(cell)?;
         Some(cell.view.with(read))
     }
 
-    /// Conversations of a cell whose customer is believed to be there and has no stream, with the number of the time since
-    /// streams were last ended; `None` where the cell is not served from here.
+    /// Returns the conversations whose customer is recorded as connected but has no stream,
+    /// together with the stream generation, which increases each time all streams are closed.
+    ///
+    /// Returns `None` if this node is not serving the cell.
     #[must_use]
     pub fn unattended(&self, cell: CellId) -> Option<(u64, Vec<ConversationId>)> {
         self.running.cells.get(cell)?.view.unattended()
     }
 
-    /// The state of the control group here; it names the last entry that it holds for.
+    /// Returns the local control state, which includes its last applied index.
     #[must_use]
     pub fn control(&self) -> Arc<ControlParts> {
         self.running.cluster.control()
     }
 
-    /// What was asked of a cell by the entries from `from` on, at most `max_bytes` of them; empty where none is held.
+    /// Decodes the commands in a cell's local log, starting at index `from` and reading at most
+    /// `max_bytes`. Returns an empty list if the entries are not available.
     pub async fn commands(&self, cell: CellId, from: u64, max_bytes: usize) -> Vec<Command> {
         let to = self.last_log(cell.0) + 1;
         let entries = self.entries(cell.0, from, to, max_bytes).await;
@@ -191,15 +207,15 @@ impl Inside {
             .collect()
     }
 
-    /// Gives a message to the replica of a cell here, as if another cell had sent it long ago or twice. The answer is
-    /// nobody's.
+    /// Delivers a call to the local replica of a cell, simulating a delayed or duplicated message
+    /// from another cell. The response is discarded.
     pub async fn hear(&self, call: ForwardCall) {
         let edge = NodeId(self.running.identity.node_id);
         drop(self.running.doors.call_here(edge, call).await);
     }
 
-    /// Proposes to a cell what changes nothing, as a thread of this node would that knew of `term` and has stood still since;
-    /// the entry's index, if the log took it.
+    /// Proposes a no-op command to a cell in `term`, simulating a thread that stalled since that
+    /// term. Returns the entry's index if it was committed.
     pub async fn propose_late(&self, cell: CellId, term: u64) -> Option<u64> {
         let cell = self.running.cells.get(cell)?;
         let wall_ms = cell.view.with(|cell, _| cell.state().meta().wall_ms);
@@ -213,11 +229,14 @@ impl Inside {
         proposed.ok().map(|committed| committed.index)
     }
 
-    /// Entries `from..to` of the group's log here, each with the chain that its record has, at most `max_bytes` of
-    /// payload; empty where none is held. An entry whose record is not written yet has no chain.
+    /// Reads entries `from..to` of the group's local log, up to `max_bytes` of payload, each with
+    /// its hash chain value.
+    ///
+    /// Returns an empty list if the entries are not available. An entry that has not been written
+    /// yet has no chain value.
     ///
     /// # Errors
-    /// When the log has failed.
+    /// Fails if the write-ahead log has failed.
     pub async fn entries(
         &self,
         group: u32,

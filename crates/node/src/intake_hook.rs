@@ -1,6 +1,8 @@
-//! The company's own service that says where new conversations go.
-//! Promise: no customer waits longer for it than `intake.hook_wait_ms`; why it is of no use is logged once a minute.
-//! Not here: what it is asked and what its answer does (`api`), the way to it (`outside`).
+//! Client for the intake hook, an external service that chooses the queue for new conversations.
+//!
+//! A customer never waits for the hook longer than `intake.hook_timeout_ms`. Failures are logged at
+//! most once a minute. The `api` crate builds the request and applies the response, and the
+//! `outbound` module manages the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,28 +22,30 @@ use crate::config::IntakeConfig;
 use crate::error::NodeError;
 use crate::outside::{Outside, Way, reason_of};
 
-/// Conversations about which it is asked at one time; more go as the floor plan says.
+/// Maximum number of concurrent hook calls. Further conversations are routed by the routing
+/// configuration alone.
 const ASKED_MAX: usize = 256;
-/// Far above an answer with the longest name of a queue.
+/// Maximum response size. Well above a response with the longest possible queue name.
 const ANSWER_BYTES_MAX: usize = 4 * 1024;
-/// A connection to it takes no longer.
+/// Timeout for connecting to the hook.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
-/// So many late answers in a row, and the next is asked for on another connection: a machine that has lost its power
-/// closes none.
+/// Number of consecutive timeouts after which the client reconnects. A host that loses power does
+/// not close its connections.
 const LATE_MAX: u32 = 8;
-/// How often its failures are logged.
+/// Minimum interval between failure log messages.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// What came of asking it.
+/// Counts intake hook calls by outcome.
 pub(crate) const ANSWERS: Series = Series {
     name: "antiphon_intake_hook_total",
     kind: Kind::Counter,
-    help: "New conversations about which the service in `intake.hook` was to be asked, by outcome: it answered (of these it \
-           counts rejected where the floor plan lacks the queue), was late, failed, or too many were being asked (busy).",
+    help: "New conversations submitted to the intake hook (`intake.hook`), by outcome: answered, \
+     timeout, failed, or busy (skipped because too many calls were in progress). Answers that \
+     name a queue missing from the routing configuration are also counted as rejected.",
     labels: &["outcome"],
 };
 
-/// The service as the nodes' cells ask it.
+/// The intake hook client shared by this node's cells.
 pub(crate) struct CalledHook {
     way: Way,
     line: Mutex<Line>,
@@ -51,10 +55,10 @@ pub(crate) struct CalledHook {
     told: Seldom,
 }
 
-/// A connection and how it does.
+/// A connection to the hook and its health.
 struct Line {
     client: IntakeServiceClient<Channel>,
-    /// Answers in a row that did not come in time.
+    /// The number of consecutive calls that timed out.
     late: u32,
 }
 
@@ -78,10 +82,11 @@ struct Counts {
 }
 
 impl CalledHook {
-    /// The service of the configuration, if it names one. Nothing is dialled yet.
+    /// Creates a client for the configured hook, or returns `None` if there is none. The client
+    /// connects on first use.
     ///
     /// # Errors
-    /// When its address cannot be used, or the authorities for its certificate cannot be read.
+    /// Fails if the address is invalid or the CA certificates cannot be read.
     pub(crate) async fn new(
         config: &IntakeConfig,
         env: &Env,
@@ -107,13 +112,13 @@ impl CalledHook {
         })))
     }
 
-    /// What came of asking, by outcome.
+    /// Returns the number of hook calls for each outcome.
     pub(crate) fn counts(&self) -> [(&'static str, u64); 5] {
         let counted = &self.counted;
         [
             ("answered", counted.answered.get()),
             ("rejected", counted.rejected.get()),
-            ("late", counted.late.get()),
+            ("timeout", counted.late.get()),
             ("failed", counted.failed.get()),
             ("busy", counted.busy.get()),
         ]
@@ -131,8 +136,9 @@ impl CalledHook {
         if self.told.is_due(TOLD_EVERY) {
             tracing::warn!(
                 reason,
-                next = "see that the service in intake.hook is there and quick; antiphon_intake_hook_total counts on",
-                "a new conversation goes as the floor plan says, without the company's own service"
+                next = "check that the service in intake.hook is running and responsive; \
+                 antiphon_intake_hook_total counts further failures",
+                "the intake hook gave no usable answer; falling back to the routing configuration"
             );
         }
     }
@@ -143,11 +149,11 @@ impl IntakeHook for CalledHook {
     async fn decide(&self, asked: DecideRequest) -> Option<DecideResponse> {
         let Ok(_room) = self.room.try_acquire() else {
             self.counted.busy.count();
-            self.tell("too many conversations begin at once");
+            self.tell("too many concurrent hook calls");
             return None;
         };
         let mut request = Request::new(asked);
-        // So that the service can give up too.
+        // Send the deadline so that the hook can stop working on the request too.
         request.set_timeout(self.within);
         let mut client = self.line.lock().client.clone();
         let failure = match timeout(self.within, client.decide(request)).await {
@@ -167,7 +173,7 @@ impl IntakeHook for CalledHook {
             None => {
                 self.counted.late.count();
                 self.was_late();
-                self.tell(&format!("no answer within {:?}", self.within));
+                self.tell(&format!("no response within {:?}", self.within));
             }
         }
         None
@@ -179,7 +185,8 @@ impl IntakeHook for CalledHook {
     }
 }
 
-/// Both sides watch the deadline, and either may be the first to see it pass.
+/// Returns true if the status code indicates a timeout. Both sides enforce the deadline, and either
+/// may notice first.
 fn is_late(code: Code) -> bool {
     matches!(code, Code::DeadlineExceeded | Code::Cancelled)
 }

@@ -1,4 +1,4 @@
-//! Claims about the company's own service for new conversations, as customers of a whole cluster meet it.
+//! Tests for the intake hook, including its effect on customers of a full cluster.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::listener::{Bounds, Callers, Served, Server};
 const SERVICE: &str = "127.0.0.1:7500";
 const WAIT: Duration = Duration::from_secs(60);
 
-/// Sends everybody to `vip`, but those who write `slow` after a minute and those who write `no` not at all.
+/// A test hook that routes every conversation to `vip`. It delays by a minute if the text is
+/// `slow`, and fails if the text is `no`.
 struct Rules;
 
 #[tonic::async_trait]
@@ -40,8 +41,8 @@ impl IntakeService for Rules {
 }
 
 async fn port(env: &Env) -> Box<dyn Listener> {
-    let address = SERVICE.parse().expect("an address");
-    env.network.listen(address).await.expect("it is free")
+    let address = SERVICE.parse().expect("the address is valid");
+    env.network.listen(address).await.expect("the port is free")
 }
 
 fn serving(env: &Env, listener: Box<dyn Listener>) -> Server {
@@ -61,7 +62,7 @@ fn config() -> IntakeConfig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn customers_go_where_the_service_says_and_without_it_as_the_floor_plan_says() {
+async fn hook_chooses_the_queue_and_failures_fall_back_to_the_routing_config() {
     let env = memory::env(81);
     let server = serving(&env, port(&env).await);
     let options = DevOptions {
@@ -80,7 +81,7 @@ async fn customers_go_where_the_service_says_and_without_it_as_the_floor_plan_sa
             ..OpenRequest::default()
         };
         let opened = client.customer().open(request).await;
-        opened.expect("nobody is turned away").queue
+        opened.expect("the conversation opens even if the hook fails").queue
     };
     let usual = goes("no").await;
     assert_ne!(usual, "vip");
@@ -91,12 +92,12 @@ async fn customers_go_where_the_service_says_and_without_it_as_the_floor_plan_sa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_fell_silent_without_closing_is_dialled_anew() {
+async fn client_reconnects_after_consecutive_timeouts() {
     let env = memory::env(82);
     let hook = CalledHook::new(&config(), &env)
         .await
-        .expect("it is well formed");
-    let hook = hook.expect("it is named");
+        .expect("the hook configuration is valid");
+    let hook = hook.expect("a hook is configured");
     let mut listener = port(&env).await;
     let accepting = async move {
         let silent = listener.accept().await;
@@ -106,23 +107,23 @@ async fn a_service_that_fell_silent_without_closing_is_dialled_anew() {
     for _ in 0..LATE_MAX {
         assert_eq!(hook.decide(DecideRequest::default()).await, None);
     }
-    let (_silent, listener) = accepting.await.expect("it was dialled");
+    let (_silent, listener) = accepting.await.expect("the client connected");
     let _server = serving(&env, listener);
     let answer = hook.decide(DecideRequest::default()).await;
     assert_eq!(answer.map(|answer| answer.queue).as_deref(), Some("vip"));
     let counts = hook.counts();
     assert_eq!(counts[0], ("answered", 1));
-    assert_eq!(counts[2], ("late", u64::from(LATE_MAX)));
+    assert_eq!(counts[2], ("timeout", u64::from(LATE_MAX)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_at_once_than_there_is_room_for_do_not_wait() {
+async fn calls_over_the_concurrency_limit_are_skipped() {
     let env = memory::env(83);
     let _server = serving(&env, port(&env).await);
     let hook = CalledHook::new(&config(), &env)
         .await
-        .expect("it is well formed");
-    let hook = hook.expect("it is named");
+        .expect("the hook configuration is valid");
+    let hook = hook.expect("a hook is configured");
     let slow = || {
         let asked = DecideRequest {
             text: "slow".to_owned(),
@@ -134,6 +135,6 @@ async fn more_at_once_than_there_is_room_for_do_not_wait() {
     let answers = futures::future::join_all((0..=ASKED_MAX).map(|_| slow())).await;
     assert!(answers.iter().all(Option::is_none));
     let counts = hook.counts();
-    assert_eq!(counts[2], ("late", ASKED_MAX as u64));
+    assert_eq!(counts[2], ("timeout", ASKED_MAX as u64));
     assert_eq!(counts[4], ("busy", 1));
 }

@@ -1,7 +1,8 @@
-//! Joining a cluster through any of its nodes.
-//! Promise: the same data directory gets the same node id, however often it asks; a refusal that
-//! cannot pass is reported at once.
-//! Not here: allotting ids (`domain::control`), catching up (`control::reconcile`).
+//! Joins an existing cluster through any of its nodes.
+//!
+//! Joining is idempotent: the same data directory always gets the same node ID. A permanent refusal
+//! is reported immediately, without retries. The `topology` crate allocates node IDs, and
+//! `control::reconcile` adds the node to the control group.
 
 use std::io;
 use std::path::Path;
@@ -23,39 +24,40 @@ use crate::error::NodeError;
 use crate::files;
 use crate::found::Founding;
 
-/// Keeps the request's id, so that a repeat after a crash gets the same node id.
+/// The file that stores the join request ID, so that a retry after a crash gets the same node ID.
 const REQUEST_FILE: &str = "join-request";
-/// A node that is started before its cluster waits this long.
+/// How long to keep retrying, for example when the node is started before the rest of its cluster.
 const JOIN_WAIT: Duration = Duration::from_secs(60);
-/// One attempt at one address.
+/// Timeout for one join attempt at one seed.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(12);
-/// A seed that is up answers a question about its cluster within this; the start waits no longer.
+/// Timeout for checking a seed's cluster ID at startup. A running seed responds within this time.
 const SEED_WAIT: Duration = Duration::from_millis(400);
-/// The stable reason of a refusal by a node of another cluster.
+/// The reason code returned by a node that belongs to a different cluster.
 const WRONG_CLUSTER: &str = "WRONG_CLUSTER";
-/// Pause between rounds over all addresses.
+/// Delay between rounds of attempts over all seeds.
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
-/// Where the node will be reached.
+/// The addresses at which clients and peers can reach this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Advertised {
     pub(crate) api: String,
     pub(crate) peer: String,
 }
 
-/// A refusal as the end of a call.
+/// Converts a refusal to a gRPC status.
 pub(crate) fn status(refusal: &Refusal) -> Status {
     api::errors::status(refusal.clone())
 }
 
-/// Asks the cluster for an id; gives the identity to keep and the members to begin with.
+/// Joins the cluster. Returns the identity to store and the initial list of members.
 pub(crate) async fn join(
     config: &Config,
     env: &Env,
     dir: &Path,
     advertised: &Advertised,
 ) -> Result<(Identity, Vec<NodeView>), NodeError> {
-    // An `init` that was interrupted before it claimed the directory.
+    // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
+    // directory.
     Founding::done(env, dir).await?;
     let request = JoinRequest {
         request_id: request_id(env, dir).await?,
@@ -81,11 +83,11 @@ pub(crate) async fn join(
     Ok((identity, joined.nodes))
 }
 
-/// Asks the configured seeds whether they are of the directory's cluster. Seeds that do not answer
-/// in time say nothing: a node must start when it is the first one up.
+/// Checks that the configured seeds belong to the same cluster as the data directory. Seeds that do
+/// not respond in time are ignored, because the first node to come up must be able to start.
 ///
 /// # Errors
-/// When a seed is of another cluster.
+/// Fails if a seed belongs to a different cluster.
 pub(crate) async fn same_cluster(
     config: &Config,
     env: &Env,
@@ -111,13 +113,13 @@ pub(crate) async fn same_cluster(
     Ok(())
 }
 
-/// The id of the request to join that was made for a directory, if one was.
+/// Returns the join request ID stored in a directory, if any.
 pub(crate) async fn asked(env: &Env, dir: &Path) -> io::Result<Option<String>> {
     let kept = files::read(env, &dir.join(REQUEST_FILE)).await?;
     Ok(kept.map(|kept| String::from_utf8_lossy(&kept).trim().to_owned()))
 }
 
-/// Forgets that request: the next one is for another node.
+/// Deletes the stored join request ID, so that the next join creates a new node.
 pub(crate) async fn forget(env: &Env, dir: &Path) -> io::Result<()> {
     files::remove(env, dir, REQUEST_FILE).await
 }
@@ -140,10 +142,10 @@ async fn ask(config: &Config, env: &Env, request: &JoinRequest) -> Result<JoinRe
                 Ok(Ok(joined)) => return Ok(joined),
                 Ok(Err(status)) if is_final(&status) => return Err(refused(&status)),
                 Ok(Err(status)) => format!("{seed}: {}", status.message()),
-                Err(_) => format!("{seed}: no answer in time"),
+                Err(_) => format!("{seed}: timed out"),
             };
             if said != last {
-                tracing::warn!(reason = said, "the cluster cannot be joined yet");
+                tracing::warn!(reason = said, "cannot join the cluster yet; retrying");
                 last = said;
             }
         }
@@ -166,7 +168,7 @@ async fn ask_one(env: &Env, seed: &str, request: JoinRequest) -> Result<JoinResp
     Ok(joined.into_inner())
 }
 
-/// Whether asking again would get the same answer.
+/// Returns true if the error is permanent, so that a retry would fail the same way.
 fn is_final(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -177,7 +179,7 @@ fn is_final(status: &Status) -> bool {
     )
 }
 
-/// The stable reason of a refusal, else the code.
+/// Returns the refusal's reason code, or the gRPC code if there is none.
 fn reason(status: &Status) -> String {
     let info = status.get_details_error_info();
     info.map_or_else(|| format!("{:?}", status.code()), |info| info.reason)

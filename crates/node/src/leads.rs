@@ -1,7 +1,9 @@
-//! Which groups this node leads, and whether it should: it hands over what belongs elsewhere.
-//! Promise: looks once a second and whenever the control state changes; one group at a time; a voter that is silent or
-//! behind is handed nothing; a node that is to be empty leads on until its clients were sent elsewhere.
-//! Not here: who is to lead (`domain::control::leading`), what a node does that goes away (`drain`).
+//! The leader balancer: transfers leadership of Raft groups that another node should lead.
+//!
+//! The balancer runs once a second and on every control state change, and transfers one group at a
+//! time. It never picks a voter that is unresponsive or lagging. A drained node keeps its
+//! leaderships until its clients have moved. The `topology` crate chooses the preferred leader, and
+//! the `drain` module handles shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +23,12 @@ use crate::cluster::ClusterView;
 use crate::control::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, StateWatch};
 use crate::doors::{Doors, millis};
 
-/// How often the node looks when nothing changes.
+/// Polling interval while the control state does not change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a voter may take to say how it is.
+/// Timeout for a voter's status response.
 const ASK_WAIT: Duration = Duration::from_secs(1);
 
-/// What it takes to hand groups over.
+/// Transfers this node's leaderships to the preferred leaders.
 pub(crate) struct Leads {
     pub(crate) node: NodeId,
     pub(crate) group: GroupHandle<ControlMachine>,
@@ -37,7 +39,7 @@ pub(crate) struct Leads {
 }
 
 impl Leads {
-    /// Hands over what others are to lead, until `stop`.
+    /// Runs the balancer until `stop` is canceled.
     pub(crate) async fn run(self, stop: Stop) {
         stop.unless(self.keep()).await;
     }
@@ -49,7 +51,7 @@ impl Leads {
         loop {
             control.seen();
             let now_ms = millis(began.elapsed());
-            // The control group has no home: every site asks it the same.
+            // The control group has no home site, because all sites use it equally.
             self.look(
                 (CONTROL_GROUP, CONTROL_NAME, None),
                 &self.group,
@@ -89,7 +91,7 @@ impl Leads {
         let heir_of = |near: &[NodeId]| heir(&parts, self.node, home.as_ref(), near);
         let voters = group.status().voters.into_iter().map(NodeId);
         let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
-        // Nobody is waited for or asked where nobody is to take over.
+        // Query the voters only if one of them should take over.
         let heir = match heir_of(&others) {
             Some(_) => heir_of(&near(&self.doors, name, group).await),
             None => None,
@@ -98,16 +100,16 @@ impl Leads {
             return;
         };
         match group.hand_to(to.0).await {
-            Ok(()) => tracing::info!(group = name, to = to.0, "leadership goes where it belongs"),
+            Ok(()) => tracing::info!(group = name, to = to.0, "transferring leadership to the preferred leader"),
             Err(error) => {
-                tracing::warn!(group = name, to = to.0, %error, "leadership stays for now")
+                tracing::warn!(group = name, to = to.0, %error, "failed to transfer leadership to the preferred leader; will retry")
             }
         }
     }
 }
 
-/// Hands a group that this node is to lead no longer to whoever is to lead it next; where nobody is, to the voter that is
-/// furthest.
+/// Transfers leadership of a group to its preferred successor, or to the most up-to-date voter if
+/// there is none.
 pub(crate) async fn hand_on(
     (doors, name): (&Doors, &str),
     group: &RunningGroup,
@@ -120,8 +122,10 @@ pub(crate) async fn hand_on(
     }
 }
 
-/// Voters beside the leader that could take over at once: those that keep up, and whose replica answers, stores and applies what it gets.
-/// Any other one goes on voting, and hands leadership back.
+/// Returns the followers that could take over leadership immediately: voters that are caught up,
+/// responsive, and able to store and apply entries.
+///
+/// Any other voter still votes, but would give up leadership again.
 pub(crate) async fn near(doors: &Doors, name: &str, group: &RunningGroup) -> Vec<NodeId> {
     let asked = group.heirs().await.into_iter().map(|node| async move {
         let account = doors.node_status(node, ASK_WAIT).await?;
@@ -130,13 +134,13 @@ pub(crate) async fn near(doors: &Doors, name: &str, group: &RunningGroup) -> Vec
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Whether a node's replica of a group stores and applies what it gets, by the node's own account: it is not halted, waits for
-/// nothing that its disk does not give, and has room.
+/// Returns true if a node reports that its replica of the group can store and apply entries: the
+/// replica is not halted or stalled on disk I/O, and the disk is not full.
 fn applies(account: &NodeStatusResponse, name: &str) -> bool {
     if account.no_room {
         return false;
     }
-    // A node says it of itself alone.
+    // A node reports only its own replica as halted.
     let mut groups = account.groups.iter().filter(|group| group.group == name);
     let is_halted = groups.any(|group| group.members.iter().any(|one| one.halted.is_some()));
     !is_halted && account.stalled.iter().all(|stalled| stalled != name)
@@ -149,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_replica_is_halted_or_whose_disk_is_waited_for_is_handed_nothing() {
+    fn halted_stalled_or_full_replica_is_not_a_transfer_target() {
         let halted = MemberView {
             halted: Some(HaltView::default()),
             ..MemberView::default()
@@ -174,6 +178,6 @@ mod tests {
             no_room: true,
             ..account
         };
-        assert!(!applies(&full, "fra-c1"), "its first entry would wait");
+        assert!(!applies(&full, "fra-c1"), "a leader with a full disk could not write its first entry");
     }
 }

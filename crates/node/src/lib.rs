@@ -1,7 +1,17 @@
-//! The wiring of a node: configuration, construction order, shutdown order.
-//! Promise: `run` is the same function in the binary, in `dev`, in tests and in the simulation;
-//! nothing outside its `Env` is touched and nothing is spawned outside its lanes.
-//! Not here: consensus (`raft`), decisions (`domain`), what clients see (`api`).
+//! Assembles and runs an Antiphon node: configuration, startup order and shutdown order.
+//!
+//! [`init`] bootstraps a cluster in an empty data directory, and [`run`] starts a node. Startup
+//! binds the ports, opens the data directory (joining a cluster first if necessary), starts the
+//! control group replica, and then starts the peer, API and admin servers. Background tasks watch
+//! the control state to start cell replicas, change their membership, balance leaders and report
+//! readiness. Client requests are forwarded to the leader of the target Raft group, or spooled if
+//! the site is isolated. [`recover()`] and [`verify_directory`] work offline on the data directory
+//! of a stopped node.
+//!
+//! The binary, the `dev` cluster, the tests and the simulator all use the same `run` function. A
+//! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
+//! Consensus is in the `raft` crate, the state machines are in `acd` and `topology`, and the client
+//! API is in `api`.
 
 mod admin;
 mod archive;
@@ -66,5 +76,5 @@ pub use verify::{
     JournalledGroup, Prover, Replayed, Tally, VerifyError, verify_directory,
 };
 
-/// The program's version, as nodes tell each other.
+/// The release version that this node reports to its peers.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,7 +1,7 @@
-//! The node's log for people: text or JSON lines on standard error.
-//! Promise: each line says of which site and node it is, also where a process is several nodes; no line holds
-//! what customers or agents wrote, whatever the level.
-//! Not here: what is logged; metrics, traces (`telemetry`).
+//! Diagnostic logging: writes text or JSON lines to standard error.
+//!
+//! Every line identifies its site and node, even when one process runs several nodes. At no level
+//! does a line contain text written by customers or agents. Traces are exported by `telemetry`.
 
 mod json;
 pub(crate) mod level;
@@ -21,48 +21,49 @@ use crate::config::{Config, LogFormat};
 pub use level::{Level, Levels};
 pub use ring::Ring;
 
-/// What the last lines are kept of, whatever the log lets through. What libraries say of themselves is for
-/// those who look into them: openraft alone would push everything else out within minutes.
+/// The filter for the in-memory buffer of recent lines, independent of the configured level.
+/// Libraries are limited to errors, because openraft alone would evict everything else within
+/// minutes.
 const KEPT: &str = "info,openraft=error,h2=error,hyper=error,tonic=error,tower=error,sled=error";
 
-/// Why logging could not be set up.
+/// The error returned when a log filter is invalid or cannot be applied.
 #[derive(Debug, thiserror::Error)]
-#[error("log.level = \"{level}\" cannot be read: {reason}")]
+#[error("log.level = \"{level}\" is invalid: {reason}")]
 pub struct LogError {
-    /// The value.
+    /// The rejected filter.
     pub level: String,
-    /// What is wrong with it.
+    /// Why the filter was rejected.
     pub reason: String,
 }
 
 impl LogError {
-    /// What is wrong, for a sentence that begins with what was given.
+    /// Formats the error as a suffix for the name of the setting that held the filter.
     #[must_use]
     pub fn told(&self) -> String {
-        format!("= \"{}\" cannot be read: {}", self.level, self.reason)
+        format!("= \"{}\" is invalid: {}", self.level, self.reason)
     }
 }
 
-/// What can be done with a process's log beside writing it. Cheap to clone.
+/// Handles for changing the log filter and reading recent lines. Cheap to clone.
 #[derive(Clone)]
 pub struct Logs {
-    /// What it lets through.
+    /// Controls the log filter.
     pub levels: Levels,
-    /// Its last lines, `info` and above.
+    /// The most recent lines at `info` level and above.
     pub ring: Ring,
 }
 
-/// What the log lines of a process say of it; empty where it is several nodes.
+/// The site and node names added to log lines. Both are empty if the process runs several nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Place {
-    /// The site.
+    /// The site name.
     pub site: String,
-    /// The node.
+    /// The node name.
     pub node: String,
 }
 
 impl Place {
-    /// That of a node that is configured so.
+    /// Takes the site and node names from `config`.
     #[must_use]
     pub fn of(config: &Config) -> Self {
         Self {
@@ -71,8 +72,8 @@ impl Place {
         }
     }
 
-    /// The span in which one of several nodes of a process logs. It is on at every level, so that also the
-    /// only line of a quiet log says where it comes from.
+    /// Returns a span that labels log lines in a process that runs several nodes. The span is
+    /// enabled at every level, so an errors-only log also identifies the node.
     #[must_use]
     pub fn span(&self) -> Span {
         let Self { site, node } = self;
@@ -80,11 +81,11 @@ impl Place {
     }
 }
 
-/// A subscriber that writes to `out`, and what can be done with it while it runs; the caller makes it
-/// the process's own. `terminal` says whether people read it there.
+/// Builds a subscriber that writes to `out`, and the handles that control it at runtime. The caller
+/// installs the subscriber. `terminal` indicates whether `out` is a terminal.
 ///
 /// # Errors
-/// When `log.level` cannot be read.
+/// Fails if `log.level` is invalid.
 pub fn subscriber<W>(
     config: &Config,
     place: Place,
@@ -149,7 +150,7 @@ mod tests {
         }
     }
 
-    /// What is logged, line by line.
+    /// Runs a closure and returns the lines that it logged, parsed as JSON.
     fn logged(level: &str, place: Place, say: impl FnOnce()) -> Vec<serde_json::Value> {
         let memory = Memory::default();
         let out = memory.clone();
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_line_says_when_what_and_where() {
+    fn json_line_has_timestamp_message_and_context() {
         let lines = logged("info", place("fra-n1"), || {
             tracing::info!(count = 3, what = "a \"b\"\n", "hello");
         });
@@ -186,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_kept_of_what_nodes_say_and_not_of_what_libraries_do() {
+    fn recent_log_keeps_own_lines_and_only_library_errors() {
         let mut config = Config::default();
         config.log.level = "error".to_owned();
         let (subscriber, logs) =
             subscriber(&config, place("fra-n1"), false, std::io::sink).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(target: "raft::group", "ours is kept");
-            tracing::debug!(target: "raft::group", "too small");
+            tracing::debug!(target: "raft::group", "below the info level");
             for n in 0..3_000 {
                 tracing::info!(target: "openraft::engine", n, "a heartbeat");
                 tracing::warn!(target: "h2::proto", n, "a frame");
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_process_are_told_apart_also_in_a_log_of_errors_alone() {
+    fn nodes_in_one_process_are_labeled_at_error_level() {
         let lines = logged("error", Place::default(), || {
             for node in ["fra-n1", "fra-n2"] {
                 place(node).span().in_scope(|| tracing::error!("broken"));
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_logged_of_a_traced_request_names_its_trace() {
+    fn traced_request_logs_its_trace_id() {
         let trace = runtime::trace::Trace { id: 0xab, span: 7 };
         let lines = logged("error", place("fra-n1"), || {
             trace.log_span().in_scope(|| tracing::error!("broken"));
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_a_cell_is_named_so_and_no_field_hides_the_place() {
+    fn group_field_becomes_cell_and_reserved_keys_are_prefixed() {
         let lines = logged("raft=info,node=info", place("fra-n1"), || {
             tracing::info!(group = "main", node = 7, level = "low", "one");
             tracing::info!(group = "control", "other");
@@ -245,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_cannot_be_read_is_refused() {
+    fn invalid_level_is_rejected() {
         let mut config = Config::default();
         config.log.level = "loud=very=much".to_owned();
         assert!(subscriber(&config, Place::default(), false, io::sink).is_err());
     }
 
     #[test]
-    fn the_filter_changes_what_is_written_and_not_what_is_kept() {
+    fn filter_affects_output_but_not_recent_log() {
         let memory = Memory::default();
         let out = memory.clone();
         let mut config = Config::default();

@@ -1,7 +1,9 @@
-//! Marks in the data directory: which groups this node has ever started.
-//! Promise: a mark is durable after the group's log holds something and before its first vote; a
-//! group with a mark and without a log is not started again.
-//! Not here: the log itself (`store`).
+//! Marker files that record which Raft groups have ever been started on this node, so that a lost
+//! log can be detected.
+//!
+//! A marker is written after the group's log has been initialized and before the replica first
+//! votes in an election. A group that has a marker but no log is never started again. The log
+//! itself is in the `storage` crate.
 
 use std::io;
 use std::path::Path;
@@ -14,10 +16,10 @@ use store::{GroupId, Wal};
 use crate::error::NodeError;
 use crate::files;
 
-/// Begins the name of a mark; the number of its group follows.
+/// The file name prefix of a marker. The group ID follows it.
 const MARK: &str = "started-";
 
-/// Where groups are started.
+/// The node resources needed to prepare a Raft group for starting.
 pub(crate) struct Ground<'a> {
     pub(crate) env: &'a Env,
     pub(crate) dir: &'a Path,
@@ -25,12 +27,15 @@ pub(crate) struct Ground<'a> {
     pub(crate) host: &'a Host,
 }
 
-/// Notes that the group is about to be started here. A node that is killed anywhere in here or
-/// before its first entry starts again: the log holds a first vote before the mark exists.
+/// Checks that the group's log has not been lost, and writes the group's marker if this is its
+/// first start.
+///
+/// This is crash-safe: an initial vote is stored in the log before the marker is written, so a node
+/// that crashes here or before its first entry can restart.
 ///
 /// # Errors
-/// `LogLost` when the group ran before, by the mark or by the control group's word, and the log
-/// here is empty.
+/// Returns `LogLost` if the local log is empty although the marker or the control group shows that
+/// the group ran here before.
 pub(crate) async fn begin(
     ground: Ground<'_>,
     group: GroupId,
@@ -58,7 +63,8 @@ pub(crate) async fn begin(
     Ok(())
 }
 
-/// Leaves the mark of a group in a directory: from then on nobody starts it there with an empty log.
+/// Writes a group's marker file, which prevents the group from starting with an empty log in that
+/// directory.
 pub(crate) async fn leave(env: &Env, dir: &Path, group: GroupId) -> io::Result<()> {
     files::write(env, dir, &file_of(group), Bytes::from_static(b"started\n")).await
 }
@@ -67,7 +73,7 @@ fn file_of(group: GroupId) -> String {
     format!("{MARK}{}", group.0)
 }
 
-/// Whether a file of the data directory is a mark.
+/// Returns true if a file name in the data directory is that of a group marker.
 pub(crate) fn is_mark(file: &str) -> bool {
     file.starts_with(MARK)
 }

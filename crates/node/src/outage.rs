@@ -1,6 +1,9 @@
-//! An outage on purpose: for a while the node hears and says nothing, as if its site had lost power or its lines.
-//! Promise: what was under way goes on when the lines are back.
-//! Not here: whether the cluster can bear it (`status::withdraw`), when it ends (`drill`).
+//! Network isolation for drills: the node temporarily stops sending and receiving, as if its site
+//! had lost power or connectivity.
+//!
+//! I/O is suspended rather than failed, so it resumes when the isolation ends. The
+//! `status::start_drill` module checks that the cluster can tolerate a drill, and `drill` decides
+//! when it ends.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +17,7 @@ use runtime::{BoxConn, Conn, Env, Listener, Network};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-/// Whether the node's lines are dead. Cheap to clone.
+/// A switch that isolates the node from the network. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Outage {
     is_dead: Arc<watch::Sender<bool>>,
@@ -22,7 +25,7 @@ pub(crate) struct Outage {
 }
 
 impl Outage {
-    /// The lines of this environment, which are alive.
+    /// Creates a switch for the network of `env`. The node is initially not isolated.
     pub(crate) fn of(env: &Env) -> Self {
         Self {
             is_dead: Arc::default(),
@@ -30,12 +33,12 @@ impl Outage {
         }
     }
 
-    /// The network that goes on in an outage.
+    /// Returns the underlying network, which is not affected by the isolation.
     pub(crate) fn beside(&self) -> Arc<dyn Network> {
         Arc::clone(&self.beside)
     }
 
-    /// The same environment, whose network falls silent in an outage.
+    /// Returns `env` with its network wrapped so that all I/O blocks while the node is isolated.
     pub(crate) fn over(&self, env: Env) -> Env {
         let network = Lines {
             inner: Arc::clone(&env.network),
@@ -47,7 +50,7 @@ impl Outage {
         }
     }
 
-    /// From now on the lines are dead, or alive; whether that is new.
+    /// Starts or ends the isolation. Returns true if the state changed.
     pub(crate) fn set(&self, is_dead: bool) -> bool {
         self.is_dead.send_replace(is_dead) != is_dead
     }
@@ -91,16 +94,17 @@ impl Listener for Port {
     }
 }
 
-/// Resolves when the lines are alive; the sender lives as long as the node.
+/// Waits until the node is not isolated. The sender lives as long as the node.
 async fn alive(mut is_dead: watch::Receiver<bool>) {
     drop(is_dead.wait_for(|is_dead| !is_dead).await);
 }
 
-/// A connection over lines that may be dead.
+/// A connection whose I/O blocks while the node is isolated.
 struct Line {
     inner: BoxConn,
     is_dead: watch::Receiver<bool>,
-    /// What reads waits here while they are, and what writes there: they may be two tasks.
+    /// The futures on which reads and writes wait during isolation. They are separate because reads
+    /// and writes may run in different tasks.
     reads: Option<BoxFuture<'static, ()>>,
     writes: Option<BoxFuture<'static, ()>>,
 }
@@ -179,7 +183,8 @@ impl AsyncWrite for Line {
         Pin::new(&mut line.inner).poll_flush(context)
     }
 
-    /// Nobody hears that a connection ends either, but whoever ends it need not wait for that.
+    /// Shuts down the connection without waiting for the isolation to end, so that the caller is
+    /// not blocked.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.inner).poll_shutdown(context)
     }
@@ -196,7 +201,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn dead_lines_carry_nothing_and_lose_nothing() {
+    async fn isolation_blocks_traffic_without_losing_data() {
         let env = memory::env(1);
         let outage = Outage::of(&env);
         let near = outage.over(env.clone());

@@ -1,8 +1,10 @@
-//! Whether the node takes clients' calls, and why not.
-//! Promise: said anew whenever it changes, from the first leaders until the node drains; neither an election nor
-//! one broken cell beside others that serve takes it back, nor the loss of the control group while cells go on. A node
-//! that starts is not ready before that group has told it which cells there are.
-//! Not here: who is told (`admin`, `api::Health`), the drain (`drain`).
+//! Readiness: whether the node should receive client traffic, and if not, why.
+//!
+//! Readiness is published on every change, from the first leader election until shutdown. A
+//! starting node is not ready until its control replica has caught up and knows all cells. A ready
+//! node stays ready through an election, through the failure of one cell while others work, and
+//! through the loss of the control group while cells work. The `http_admin` module and
+//! `api::Health` expose the result, and the `drain` module handles shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,37 +26,41 @@ use crate::homes::Known;
 use crate::start::Running;
 use crate::status::Notes;
 
-/// How often readiness is looked at until it is reached for the first time.
+/// Polling interval while waiting for the first leader.
 const FIRST_EVERY: Duration = Duration::from_millis(10);
-/// How often it is looked at from then on.
+/// Polling interval after the first leader has been elected.
 const EVERY: Duration = Duration::from_millis(250);
-/// Sites that start together know each other by then; who waits longer is told what is missing.
+/// Delay before a starting node logs what it is waiting for. Sites that start together have found
+/// each other by then.
 const FORMING_WAIT: Duration = Duration::from_secs(5);
-/// Election time-outs without a word of a quorum after which a group does not work: a leader's lease, the
-/// longest wait of a follower, and one election that was split.
+/// Number of election timeouts without contact with a quorum after which a group counts as
+/// unavailable: one for the leader lease, one for a follower's longest wait, and one for a split
+/// vote.
 const SILENT_ELECTIONS: u32 = 3;
-/// At least as long as a member may be silent to its leader and count as reachable.
+/// Lower bound for the quorum contact timeout. Matches the time for which a leader still counts a
+/// silent member as reachable.
 const SILENT_MIN: Duration = Duration::from_secs(2);
-/// What does not work yet at a node that starts.
-const STARTING: &str = "it waits for the first leaders and catches up";
-/// What does not work any more at a node that drains.
-const LEAVING: &str = "it is going away";
+/// The problem reported while the node is starting.
+const STARTING: &str = "the node is starting: waiting for leader elections and log catch-up";
+/// The problem reported while the node is shutting down.
+const LEAVING: &str = "the node is shutting down";
 
-/// What keeps a node from clients that has started where the control group has no quorum.
-const UNTOLD: &str = "it has heard nothing from the control group since it started: a cell may have been given up meanwhile";
-/// What keeps a node from clients that alone has stopped following the control group.
-const OUTRUN: &str = "its replica of the control group is halted, and others have gone on: it sends customers where they were";
+/// The problem reported by a node that started while the control group had no quorum.
+const UNTOLD: &str = "no contact with a control group quorum since startup, so this node cannot tell whether a cell was abandoned";
+/// The problem reported by a node whose control replica has halted while other replicas continued.
+const OUTRUN: &str = "the local control group replica is halted and other nodes have moved ahead, so this node's \
+ shard map is stale";
 
-/// What a node says of itself.
+/// The node's published readiness and problems.
 pub(crate) struct Said {
-    /// Whether it takes clients' calls.
+    /// True if the node accepts client requests.
     pub(crate) is_ready: watch::Sender<bool>,
-    /// What of it does not work, ready or not, a sentence each.
+    /// One message per current problem. A ready node can also have problems.
     pub(crate) troubles: watch::Sender<Vec<String>>,
 }
 
 impl Said {
-    /// A node that starts.
+    /// Creates the state of a starting node, which is not ready.
     pub(crate) fn new() -> Self {
         Self {
             is_ready: watch::Sender::new(false),
@@ -62,7 +68,7 @@ impl Said {
         }
     }
 
-    /// The same for whoever looks after the node.
+    /// Returns receivers for the admin HTTP server.
     pub(crate) fn subscribe(&self) -> admin::State {
         admin::State {
             ready: self.is_ready.subscribe(),
@@ -71,18 +77,18 @@ impl Said {
     }
 }
 
-/// What readiness is derived from.
+/// Computes the node's readiness from its replicas and the control state.
 pub(crate) struct Readiness {
     pub(crate) node: Arc<Running>,
     pub(crate) control: StateWatch,
     pub(crate) touch: Touch,
     pub(crate) known: Known,
-    /// How far the others are.
+    /// Reports how far the peers' control replicas have advanced.
     pub(crate) notes: Notes,
 }
 
 impl Readiness {
-    /// Says whether the node is ready until it stops.
+    /// Keeps the node's readiness up to date until `stop` is canceled.
     pub(crate) async fn run(self, stop: Stop) {
         stop.unless(self.follow()).await;
     }
@@ -111,7 +117,8 @@ impl Readiness {
             .send_replace(vec![LEAVING.to_owned()]);
     }
 
-    /// Tells whoever founds a cluster that it needs further sites, once for each number of them.
+    /// Reports what a starting node is waiting for, such as more sites. Logs each distinct reason
+    /// once.
     fn say_what_lacks(&self) {
         let lacks = lacks_sites(&self.control.latest());
         let reason = lacks.unwrap_or_else(|| STARTING.to_owned());
@@ -124,16 +131,18 @@ impl Readiness {
         });
         if is_news {
             let at_node = &self.node.identity.node_name;
-            tracing::warn!(at_node, reason, "the node takes no clients yet");
+            tracing::warn!(at_node, reason, "the node is not ready yet");
         }
     }
 
-    /// Tells everybody who asks, unless the node drains.
+    /// Publishes the result of a readiness check to the admin and gRPC health endpoints, unless the
+    /// node is shutting down.
     async fn say(&self, found: &Found) {
         let node = &self.node;
         let is_ready = found.is_ready;
         node.said.troubles.send_replace(found.troubles.clone());
-        // The drain begins before it takes readiness back, so whoever comes second finds it begun.
+        // Shutdown sets its flag before it clears readiness, so checking the flag under this lock
+        // cannot undo that.
         let mut drains = false;
         node.said.is_ready.send_if_modified(|said| {
             drains = node.cluster.is_leaving();
@@ -152,28 +161,31 @@ impl Readiness {
         match (is_ready, found.troubles.is_empty()) {
             (true, true) => tracing::info!(at_node, "the node is ready"),
             (true, false) => {
-                tracing::warn!(at_node, reason, "the node is ready, but for some groups");
+                tracing::warn!(at_node, reason, "the node is ready, but some Raft groups are unavailable");
             }
-            (false, _) => tracing::warn!(at_node, reason, "the node takes no clients"),
+            (false, _) => tracing::warn!(at_node, reason, "the node is not ready"),
         }
     }
 
-    /// Whether a cell has had a leader, here or within reach: from then on clients can be served. A cell is known from
-    /// the control group's log, which needs no leader to be read.
+    /// Returns true once a local cell has a leader or a remote cell is within reach, so that
+    /// clients can be served.
+    ///
+    /// Cells are known from the control group's log, which can be read without a leader.
     fn has_leaders(&self) -> bool {
         let cells = self.node.cells.seated();
         let led = |cell: &Arc<crate::cells::LocalCell>| has_leader(&cell.group);
         cells.iter().any(led) || (self.has_cells_elsewhere() && self.touch.is_there())
     }
 
-    /// Whether there are cells of which this node is no member: it asks other nodes for those.
+    /// Returns true if there is a cell in which this node is not a voter. Requests for such cells
+    /// are forwarded.
     fn has_cells_elsewhere(&self) -> bool {
         let us = NodeId(self.node.identity.node_id);
         let control = self.control.latest();
         control.cells.values().any(|cell| !cell.has_vote(us))
     }
 
-    /// Whether the node can be of use to a client, and what of it does not work.
+    /// Determines whether the node can serve clients, and lists its problems.
     fn found(&self) -> Found {
         if let Some(obstacle) = self.obstacle() {
             return Found {
@@ -191,10 +203,10 @@ impl Readiness {
         Found::of_groups(control, cells, asks_others && self.touch.is_there())
     }
 
-    /// Why the node can be of no use to any client, whatever its cells do.
+    /// Returns a problem that makes the node unready regardless of the state of its cells.
     fn obstacle(&self) -> Option<String> {
         if let store::Health::Failed { reason } = &*self.node.wal.health().borrow() {
-            return Some(format!("its log has failed: {reason}"));
+            return Some(format!("the write-ahead log has failed: {reason}"));
         }
         let halted = self.node.control.halted();
         if is_outrun(halted.borrow().as_deref(), self.notes.control_applied()) {
@@ -205,25 +217,27 @@ impl Readiness {
         }
         let us = NodeId(self.node.identity.node_id);
         if self.control.latest().drained(us).is_some() {
-            // Who and why is not for a port without credentials.
-            return Some("an operator wants it empty: antiphon status says why".to_owned());
+            // Omit the operator and the reason, because this port is unauthenticated.
+            return Some("an operator drained this node; run `antiphon status` for details".to_owned());
         }
         None
     }
 }
 
-/// What was found when readiness was looked at.
+/// The result of one readiness check.
 #[derive(Debug, PartialEq, Eq)]
 struct Found {
     is_ready: bool,
-    /// What does not work, a sentence each.
+    /// One message per current problem.
     troubles: Vec<String>,
 }
 
 impl Found {
-    /// What follows from the control group and this node's cells, each with what is wrong with it, if anything. Nobody is
-    /// helped by being sent away for one of them: what has no quorum has none at the next node either. `reaches_others`
-    /// says that clients can be served through cells of other nodes.
+    /// Derives readiness from the problem, if any, of the control group and of each local cell.
+    ///
+    /// One unavailable group does not make the node unready, because a group without a quorum is
+    /// just as unavailable through any other node. `reaches_others` is true if clients can be
+    /// served by cells on other nodes.
     fn of_groups(
         control: Option<String>,
         cells: Vec<Option<String>>,
@@ -239,7 +253,7 @@ impl Found {
     }
 }
 
-/// Why a cluster that has never served serves nobody yet, where it has too few sites.
+/// Returns an explanation if the cluster has never served clients and has too few sites to start.
 fn lacks_sites(parts: &ControlParts) -> Option<String> {
     let sites: Vec<&str> = parts.living_sites().map(|(id, _)| id.as_str()).collect();
     let lacks = VOTING_SITES_MIN.checked_sub(sites.len())?;
@@ -247,20 +261,21 @@ fn lacks_sites(parts: &ControlParts) -> Option<String> {
     (lacks > 0 && !sites.is_empty() && !has_served).then(|| {
         let names = sites.join(", ");
         format!(
-            "the cluster has nodes at {names} alone, and serves nobody before it has {VOTING_SITES_MIN} sites: of two neither \
-             could tell the loss of the other from a cut between them. A third one may be a witness without agents: \
-             antiphon join there"
+            "the cluster has nodes only at {names} and needs {VOTING_SITES_MIN} sites before it \
+             can serve clients, because two sites cannot tell a site failure from a network \
+             partition. Run `antiphon join` at another site; the third site can be a witness \
+             without agents"
         )
     })
 }
 
-/// How long a group may be silent before it does not work.
+/// Returns how long a group may be out of contact with its quorum before it counts as unavailable.
 fn silent_for(profile: Profile) -> Duration {
     SILENT_MIN.max(profile.election_max() * SILENT_ELECTIONS)
 }
 
-/// Tells whether this node reaches a majority: that of the control group or, should that have none, of any cell. Who
-/// reaches none is cut off.
+/// Checks whether this node can reach a quorum of the control group or of any cell. A node that can
+/// reach none is isolated.
 pub(crate) struct Touch {
     control: GroupHandle<ControlMachine>,
     cells: Cells,
@@ -288,14 +303,16 @@ impl Touch {
             || self.cells.reaches_others()
     }
 
-    /// Whether it reaches the majority of a certain cell.
+    /// Returns true if this node can reach a quorum of the given cell.
     pub(crate) fn reaches(&self, cell: CellId) -> bool {
         self.cells.reaches(cell, self.silent)
     }
 }
 
-/// Whether others got past what halted the control replica here. An entry that halts it everywhere leaves all with the same
-/// map, and nobody is helped by being sent away.
+/// Returns true if a peer has applied the entry that halted the local control replica.
+///
+/// If an entry halts every replica, all nodes have the same shard map, so sending clients to
+/// another node would not help.
 fn is_outrun(halted: Option<&Halt>, others_applied: u64) -> bool {
     halted.is_some_and(|halt| halt.index <= others_applied)
 }
@@ -306,11 +323,11 @@ fn has_leader<M: Machine>(group: &GroupHandle<M>) -> bool {
 
 fn obstacle_of<M: Machine>(group: &GroupHandle<M>, name: &str, silent: Duration) -> Option<String> {
     if group.halted().borrow().is_some() {
-        return Some(format!("its replica of {name} is halted"));
+        return Some(format!("the local replica of {name} is halted"));
     }
     match group.in_touch(silent) {
         true => None,
-        false => Some(format!("{name} has no quorum that reaches this node")),
+        false => Some(format!("this node cannot reach a quorum of {name}")),
     }
 }
 
@@ -322,33 +339,33 @@ mod tests {
     use crate::control::step_test::Cluster;
 
     #[test]
-    fn a_cluster_of_two_sites_says_why_it_serves_nobody_and_one_of_three_waits_for_its_leaders() {
+    fn too_few_sites_is_reported_until_a_third_site_joins() {
         let two = Cluster::founded_at("sha").joined("fra", "fra-n1");
         let said = lacks_sites(two.control.parts()).expect("a third site is missing");
         assert!(
-            said.starts_with("the cluster has nodes at fra, sha alone"),
+            said.starts_with("the cluster has nodes only at fra, sha and"),
             "{said}"
         );
         let three = two.joined("iad", "iad-n1");
         assert_eq!(lacks_sites(three.control.parts()), None);
         let unheard = ControlParts::default();
-        assert_eq!(lacks_sites(&unheard), None, "it joins and knows nobody yet");
+        assert_eq!(lacks_sites(&unheard), None, "a joining node does not know any sites yet");
     }
 
     #[test]
-    fn a_node_is_sent_no_clients_because_of_cells_only_when_it_serves_through_none() {
+    fn node_is_unready_only_if_no_cell_is_available() {
         let broken = || Some("fra-c1 is broken".to_owned());
         let ready = |cells, others| Found::of_groups(None, cells, others).is_ready;
         assert!(ready(vec![broken(), None, None], false));
         assert!(!ready(vec![broken(), broken()], false));
-        assert!(ready(vec![broken()], true), "other nodes have cells too");
+        assert!(ready(vec![broken()], true), "a remote cell is reachable");
         assert!(ready(vec![], true));
         let told = Found::of_groups(None, vec![None, broken()], false).troubles;
         assert_eq!(told, ["fra-c1 is broken"]);
     }
 
     #[test]
-    fn the_loss_of_the_control_group_is_told_and_takes_no_clients_from_a_cell_that_serves() {
+    fn control_group_loss_is_reported_but_keeps_the_node_ready() {
         let lost = |name: &str| Some(format!("{name} is lost"));
         let found = Found::of_groups(lost("control"), vec![None, lost("fra-c1")], false);
         assert!(found.is_ready);
@@ -359,14 +376,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_map_stands_still_is_sent_no_clients_once_others_have_a_newer_one() {
+    fn halted_control_replica_is_stale_once_a_peer_applies_the_entry() {
         let halt = Halt {
             index: 40,
             reason: "the machine panicked".into(),
             cure: Cure::Skip,
         };
         assert!(is_outrun(Some(&halt), 40));
-        assert!(!is_outrun(Some(&halt), 39), "it stopped all of them");
+        assert!(!is_outrun(Some(&halt), 39), "the entry halted every replica");
         assert!(!is_outrun(None, 40));
     }
 }

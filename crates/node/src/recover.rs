@@ -1,7 +1,10 @@
-//! A cluster whose majority is gone for good goes on with what one node has.
-//! Promise: nothing is changed before everything that is here was read and holds; interrupted, it is done again from the
-//! start; a node of the old cluster that comes back is refused; cells that are not here are given up by name.
-//! Not here: whether the others are really gone (an operator says so).
+//! Disaster recovery: rebuilds a cluster from one surviving node after the quorum is permanently
+//! lost.
+//!
+//! Nothing is modified until the whole data directory has been verified, and an interrupted
+//! recovery can be run again from the start. The cluster gets a new ID, so nodes of the old cluster
+//! are refused if they return. Cells without a replica on this node are abandoned and listed by
+//! name. The operator must confirm that the other nodes are really gone.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,79 +23,84 @@ use crate::members::member;
 use crate::start::wal_options;
 use crate::verify::{DirectoryProof, GroupProof, VerifyError, verify_directory};
 
-/// What a node has of one group.
+/// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Left {
-    /// `control`, or the cell's name.
+    /// The group name: `control` or the name of a cell.
     pub group: String,
-    /// Its last entry.
+    /// The index of the replica's last log entry.
     pub last: u64,
-    /// When the last entry was written that carries a time, Unix milliseconds. What was acknowledged later is gone.
+    /// The timestamp of the last entry that has one, in Unix milliseconds. Writes acknowledged
+    /// after this time are lost.
     pub until_wall_ms: u64,
-    /// Open conversations.
+    /// The number of open conversations.
     pub conversations: u64,
 }
 
-/// What a node would go on with.
+/// The data that a recovery from this node would keep and lose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remains {
-    /// The node.
+    /// The name of the surviving node.
     pub node: String,
-    /// What it has.
+    /// The replicas that are kept.
     pub groups: Vec<Left>,
-    /// Cells of which it has nothing, by name. Their customers begin anew in one that it has.
+    /// The names of the cells that have no replica on this node. Their customers start new
+    /// conversations in a surviving cell.
     pub lost: Vec<String>,
 }
 
-/// A cluster of one node.
+/// The result of a recovery: a new single-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovered {
-    /// The cluster's id from now on.
+    /// The new cluster ID.
     pub cluster_id: String,
-    /// The node that is left, with what it has.
+    /// The surviving node and the data that was kept.
     pub remains: Remains,
 }
 
-/// Why a node cannot be what is left of its cluster.
+/// The reason that a cluster cannot be recovered from this node.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// What is there cannot be read.
+    /// The data directory could not be read for verification.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// Something in it does not hold.
-    #[error("{group} does not hold {breach}; another node may have it whole")]
+    /// A replica failed verification.
+    #[error("{group} failed verification {breach}; try recovering from another node, which may have an intact copy")]
     Broken {
-        /// `control`, or the cell's name.
+        /// The group name: `control` or the name of a cell.
         group: String,
-        /// What does not hold, and where.
+        /// The violation and its location.
         breach: String,
     },
-    /// The node lacks every cell.
-    #[error("this node has no replica of any cell, so nothing that was said is here")]
+    /// The node has no replica of any cell.
+    #[error("this node has no replica of any cell, so it holds no conversations; recover from another node")]
     NoCell,
-    /// A snapshot came, and the node ended before its log began anew behind it.
+    /// The node stopped after receiving a snapshot but before resetting its log to follow that
+    /// snapshot.
     #[error(
-        "the snapshot of {group} is ahead of its log: start the node once, stop it, and recover then"
+        "the snapshot of {group} is ahead of its log; start the node once, stop it, and run the \
+         recovery again"
     )]
     SnapshotAhead {
-        /// `control`, or the cell's name.
+        /// The group name: `control` or the name of a cell.
         group: String,
     },
-    /// The node has never been a member.
-    #[error("this node does not know its cluster: it has not been a member long enough")]
+    /// The node never replicated the cluster's control state.
+    #[error("this node has no cluster state because it never finished joining; recover from another node")]
     NoCluster,
-    /// The directory is not to be used.
+    /// The data directory could not be opened or updated.
     #[error(transparent)]
     Directory(#[from] DataDirError),
-    /// The log does not open.
+    /// The write-ahead log could not be opened.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// The log takes nothing.
-    #[error("the log cannot be written: {0}")]
+    /// Writing to the log failed.
+    #[error("failed to write to the log: {0}")]
     Io(#[from] std::io::Error),
 }
 
-/// What the node of this configuration, which does not run, would go on with. Nothing is changed.
+/// Reports what a recovery from this node would keep and lose, without modifying anything. The node
+/// must be stopped.
 ///
 /// # Errors
 /// See [`RecoverError`].
@@ -102,10 +110,10 @@ pub async fn remains(config: &Config, env: &Env) -> Result<Remains, RecoverError
     Ok(Here::of(&proof, &data)?.remains())
 }
 
-/// Makes the node of this configuration, which does not run, the whole cluster under a new id.
+/// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.
 ///
 /// # Errors
-/// See [`RecoverError`]. Until the directory was read whole, nothing is changed.
+/// See [`RecoverError`]. Nothing is modified until the whole data directory has been verified.
 pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverError> {
     let dir = PathBuf::from(&config.node.data_dir);
     let proof = verify_directory(env.disk.clone(), &dir).await?;
@@ -120,7 +128,8 @@ pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverErr
     })
 }
 
-/// Writes what makes the node the whole cluster; the new id.
+/// Writes the new identity and the log entries that make this node the only member. Returns the new
+/// cluster ID.
 async fn refounded(
     here: &Here<'_>,
     (data, wal): (&mut DataDir, &Wal),
@@ -128,7 +137,8 @@ async fn refounded(
 ) -> Result<String, RecoverError> {
     here.check_log(wal)?;
     let us = member(here.parts, here.node).ok_or(RecoverError::NoCluster)?;
-    // Other nodes are refused from here on: an interrupted node then has no majority, and does no harm.
+    // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
+    // after this, the node has no quorum and can do no harm.
     let identity = data.refound(&env.random.uuid()).await?;
     let refound = Refound {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
@@ -145,13 +155,13 @@ async fn refounded(
     Ok(identity.cluster_id)
 }
 
-/// A directory of which everything holds.
+/// A data directory whose surviving replicas have passed verification.
 struct Here<'a> {
     name: String,
     node: NodeId,
     parts: &'a ControlParts,
     groups: &'a [GroupProof],
-    /// Cells that it lacks.
+    /// The cells in which this node has no voting replica.
     lost: BTreeSet<CellId>,
 }
 
@@ -164,7 +174,8 @@ impl<'a> Here<'a> {
         if parts.cluster.is_none() {
             return Err(RecoverError::NoCluster);
         }
-        // What it has of a cell that it left, or was about to join, is not that cell.
+        // Data from a cell that this node had left or was still joining is incomplete and does not
+        // count.
         let has = |id: CellId, cell: &Cell| {
             cell.has_vote(node) && proof.groups.iter().any(|found| found.group == id.0)
         };
@@ -192,7 +203,7 @@ impl<'a> Here<'a> {
         }
     }
 
-    /// The groups that go on.
+    /// Returns the groups that survive the recovery.
     fn kept(&self) -> impl Iterator<Item = &'a GroupProof> {
         let is_lost = |found: &&GroupProof| self.lost.contains(&CellId(found.group));
         self.groups.iter().filter(move |found| !is_lost(found))

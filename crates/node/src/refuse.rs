@@ -1,19 +1,22 @@
-//! Refusals that the node itself gives: no leader, no room, no path.
-//! Promise: each says whether the call was done, and carries a retry hint where the same request id
-//! may be tried again.
-//! Not here: refusals of the machines (`api::owner`, `control`).
+//! Builds the refusals that originate in the node itself, such as no leader, no disk space or no
+//! route.
+//!
+//! Each refusal indicates whether the request may have been executed, and has a retry hint if it
+//! can be retried with the same request ID. Refusals from the state machines are converted in the
+//! `api` crate and the `control` module.
 
 use api::errors::RefusalWith;
 use pb::api::v1::{ErrorReason, Refusal};
 
 pub(crate) use api::errors::{disks_full, exhausted, field_invalid, internal, outcome_unknown};
 
-/// Retry hint while the cluster forms.
+/// Retry hint, in milliseconds, while the cluster is forming.
 const RETRY_FORMING_MS: u64 = 500;
-/// The key under which `NOT_LEADER` names the leader: by node id between nodes, by name to clients.
+/// The metadata key for the leader in a `NOT_LEADER` refusal. The value is a node ID between nodes,
+/// and a node name for clients.
 const LEADER: &str = "leader";
 
-/// A refusal whose request may be asked again after a while, with the same id.
+/// Builds a refusal with a hint to retry after `retry_after_ms`, using the same request ID.
 pub(crate) fn refusal(
     reason: ErrorReason,
     message: impl Into<String>,
@@ -22,18 +25,18 @@ pub(crate) fn refusal(
     api::errors::refusal(reason, message).retry(retry_after_ms)
 }
 
-/// Certainly not done: whoever was asked does not lead.
+/// Builds the refusal for a request sent to a non-leader. The request was definitely not executed.
 pub(crate) fn not_leader(leader: Option<u64>) -> Refusal {
     let leader = leader.map(|node| node.to_string());
     api::errors::not_leader(leader.as_deref())
 }
 
-/// The node id that a `NOT_LEADER` names.
+/// Returns the leader's node ID from a `NOT_LEADER` refusal.
 pub(crate) fn leader_of(refused: &Refusal) -> Option<u64> {
     refused.metadata.get(LEADER)?.parse().ok()
 }
 
-/// The same with the leader's name instead of its id; without a name nobody is named.
+/// Replaces the leader's ID in a refusal with its name, or removes it if the name is unknown.
 pub(crate) fn with_leader_name(mut refused: Refusal, name: Option<String>) -> Refusal {
     match name {
         Some(name) => refused.metadata.insert(LEADER.to_owned(), name),
@@ -42,29 +45,30 @@ pub(crate) fn with_leader_name(mut refused: Refusal, name: Option<String>) -> Re
     refused
 }
 
-/// A read had no answer in time.
+/// Builds the refusal for a read that timed out.
 pub(crate) fn no_answer() -> Refusal {
-    let message = "no answer came before the deadline";
+    let message = "no response before the deadline";
     refusal(ErrorReason::QuorumLost, message, RETRY_FORMING_MS)
 }
 
-/// A client has made up a conversation's id, or mistyped it.
+/// Builds the refusal for a conversation ID that refers to a nonexistent cell, for example because
+/// of a typo.
 pub(crate) fn no_such_cell(group: u32) -> Refusal {
-    let message = format!("this cluster has no cell c{group}, so no conversation has this id");
+    let message = format!("invalid conversation ID: this cluster has no cell c{group}");
     api::errors::refusal(ErrorReason::ConversationNotFound, message)
 }
 
-/// The cell that had the conversation was given up.
+/// Builds the refusal for a conversation whose cell was abandoned.
 pub(crate) fn cell_lost(name: &str) -> Refusal {
-    let message = format!("cell {name} is lost for good, and this conversation with it");
+    let message = format!("this conversation is permanently lost because its cell, {name}, was abandoned");
     api::errors::refusal(ErrorReason::ConversationLost, message)
 }
 
-/// Certainly not done: the group does not exist yet.
+/// Builds the refusal for a group that does not exist yet. The request was definitely not executed.
 pub(crate) fn forming(group: &str) -> Refusal {
     refusal(
         ErrorReason::ClusterForming,
-        format!("{group} is not formed yet"),
+        format!("{group} is still forming; retry shortly"),
         RETRY_FORMING_MS,
     )
 }

@@ -1,8 +1,12 @@
-//! A node whose data is damaged comes back as another one, where its configuration says so: it joins anew, is given the votes of
-//! the one that it was, and that one is taken out.
-//! Promise: the old id votes no more, and the new one begins with an empty log; what was damaged is moved aside and never thrown
-//! away; interrupted anywhere, it goes on at the next start. A disk that damages data once more is left to an operator.
-//! Not here: finding damage (`store`), ids and votes (`domain::control`), catching up (`members`, `archive`).
+//! Automatic replacement of a node whose data is corrupt, enabled by `node.replace_damaged`. The
+//! node rejoins under a new ID, takes over the votes of its former identity, and has that identity
+//! removed.
+//!
+//! The old ID never votes again, and the new ID starts with an empty log. Corrupt data is moved
+//! aside and never deleted. An interrupted replacement resumes at the next start. A second
+//! corruption on the same disk requires an operator. The `storage` crate detects corruption, the
+//! `topology` crate assigns IDs and votes, and the `members` and `archive` modules bring the new
+//! replica up to date.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,28 +32,30 @@ use crate::join::{self, Advertised};
 use crate::marks;
 use crate::start::Running;
 
-/// Where the other nodes are reached, one a line: whoever has lost everything else finds them by it.
+/// The file that lists the peers' addresses, one per line, so that a node with a corrupt log can
+/// still find its cluster.
 const PEERS_FILE: &str = "peers";
-/// Which node this one was, until that one is taken out.
+/// The file that records this node's former identity until that identity is removed from the
+/// cluster.
 const FORMER_FILE: &str = "former.toml";
-/// Begins the name of the folder with what was damaged; the id of its node follows.
+/// The name prefix of the directory that holds corrupt data. The former node ID follows it.
 const ASIDE: &str = "damaged-";
-/// What is moved there. The archive stays, whose ranges are believed by their hashes alone, and so do the messages of customers
-/// that were stored here: they are still to be sent on.
+/// The subdirectories that are moved aside. The archive stays because its ranges are verified by
+/// hash, and the spool stays because its messages still have to be delivered.
 const FOLDERS: [&str; 3] = ["log", "snapshots", "journal"];
-/// Stands between the name that a node is configured with and the id of the node that it was.
+/// The separator between the configured node name and the former node ID in a replacement's name.
 const WAS: &str = "-r";
-/// One attempt to have the former node taken out.
+/// Timeout for one node removal request.
 const ASK_WAIT: Duration = Duration::from_secs(5);
-/// Pause after one that failed.
+/// Delay between node removal attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The node that this one was.
+/// The identity that this node had before it was replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Former {
     id: u64,
     name: String,
-    /// Everything of it was moved aside.
+    /// True once all of the former identity's data has been moved aside.
     is_aside: bool,
 }
 
@@ -68,8 +74,10 @@ impl Former {
     }
 }
 
-/// Whether a node does not start because its data is damaged. One whose whole log is gone may lack a disk that comes back, and
-/// a disk that does not read may read later.
+/// Returns true if a startup error is caused by corrupt data.
+///
+/// A missing log does not count, because its disk may only be unmounted. A read error does not
+/// count either, because it may be transient.
 pub(crate) fn is_damage(error: &NodeError) -> bool {
     matches!(
         error,
@@ -78,17 +86,19 @@ pub(crate) fn is_damage(error: &NodeError) -> bool {
     )
 }
 
-/// Whether a node that is configured with a name may have come back under another one.
+/// Returns true if the stored node name is a replacement name derived from the configured name.
 pub(crate) fn came_back_as(configured: &str, kept: &str) -> bool {
     let rest = kept.strip_prefix(configured);
     let former = rest.and_then(|rest| rest.strip_prefix(WAS));
     former.is_some_and(|id| id.parse::<u64>().is_ok())
 }
 
-/// Joins as another node because of `damage`: its identity, and the members to begin with.
+/// Rejoins the cluster under a new identity because of `damage`. Returns that identity and the
+/// initial list of members.
 ///
 /// # Errors
-/// When the cluster does not take it in, the directory being as it was, or when the disk fails.
+/// Fails on a disk error, or if the cluster does not accept the node. In the latter case the node's
+/// data is left unchanged.
 pub(crate) async fn join_anew(
     (config, env): (&Config, &Env),
     data: &mut DataDir,
@@ -108,12 +118,13 @@ pub(crate) async fn join_anew(
     tracing::error!(
         at_node = former.node_name,
         %damage,
-        "the data of this node is damaged: it joins the cluster as another one"
+        "this node's data is corrupt; rejoining the cluster under a new node ID"
     );
-    // With its identity it is a data directory of its own, to be looked into. The id of the request is kept there as well, so
-    // that a repeat gets the same node id.
+    // Store the old identity with the corrupt data, so that it can be inspected as a data
+    // directory. The join request ID is stored there too, so that a retry gets the same node ID.
     let mut kept = DataDir::open(env, &aside).await?;
-    // Its log comes later, or never if nobody answers: whoever starts a node on it would vote twice.
+    // The log is moved there later, or never if the join fails. Write a marker so that a node
+    // cannot be started on that directory and vote twice.
     marks::leave(env, &aside, GroupId(CONTROL_GROUP)).await?;
     kept.claim(former.clone()).await?;
     let (identity, members) = join::join(&asked, env, &aside, advertised).await?;
@@ -123,22 +134,23 @@ pub(crate) async fn join_anew(
         is_aside: false,
     };
     former.write(env, &dir).await?;
-    // From here on the old id is nobody's.
+    // The old ID is never used after this point.
     data.succeed(identity.clone()).await?;
     set_aside(env, data).await?;
     Ok((identity, members))
 }
 
-/// Moves aside what the former node has left, where that is still to be done: nothing of the present one is there before.
+/// Moves the former identity's data aside, if that is still pending. Must complete before the new
+/// identity writes any data.
 ///
 /// # Errors
-/// When the disk fails.
+/// Fails on a disk error.
 pub(crate) async fn set_aside(env: &Env, data: &DataDir) -> io::Result<()> {
     let dir = data.path();
     let Some(former) = Former::load(env, dir).await? else {
         return Ok(());
     };
-    // An attempt that nobody answered has changed nothing.
+    // If the join never completed, the node still has its old identity and nothing must be moved.
     let is_other = data.identity().is_some_and(|us| us.node_id != former.id);
     if former.is_aside || !is_other {
         return Ok(());
@@ -155,7 +167,8 @@ pub(crate) async fn set_aside(env: &Env, data: &DataDir) -> io::Result<()> {
     former.write(env, dir).await
 }
 
-/// Keeps what a replacement would need, and ends one that has begun, while the node runs.
+/// Spawns the tasks that save the peer addresses for a future replacement, and that finish or
+/// cancel a replacement in progress.
 pub(crate) fn follow(env: &Env, dir: PathBuf, node: &Running) {
     let (us, control) = (node.identity.clone(), node.cluster.follow());
     let here = (env.clone(), dir);
@@ -175,7 +188,7 @@ pub(crate) fn follow(env: &Env, dir: PathBuf, node: &Running) {
     env.edge.spawn("replacement", following).detach();
 }
 
-/// Keeps on disk where the other nodes are reached.
+/// Keeps the file of peer addresses in sync with the control state.
 async fn keep_peers((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch) {
     let mut kept = String::new();
     loop {
@@ -189,7 +202,7 @@ async fn keep_peers((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch
             match files::write(&env, &dir, PEERS_FILE, peers.clone().into()).await {
                 Ok(()) => kept = peers,
                 Err(error) => {
-                    tracing::warn!(%error, "it cannot be kept where the other nodes are reached");
+                    tracing::warn!(%error, "failed to save the peer addresses");
                 }
             }
         }
@@ -199,13 +212,14 @@ async fn keep_peers((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch
     }
 }
 
-/// Has the cluster take out who this node was, and give this one the votes.
+/// Asks the cluster to remove this node's former identity and to transfer its votes to the current
+/// one.
 async fn take_out((env, dir): (Env, PathBuf), us: Identity, mut control: StateWatch, doors: Doors) {
     let former = match Former::load(&env, &dir).await {
         Ok(Some(former)) if former.id != us.node_id => former,
         Ok(_) => return,
         Err(error) => {
-            tracing::warn!(%error, "it cannot be read which node this one was");
+            tracing::warn!(%error, "failed to read this node's former identity");
             return;
         }
     };
@@ -229,27 +243,30 @@ async fn take_out((env, dir): (Env, PathBuf), us: Identity, mut control: StateWa
         at_node = us.node_name,
         former = former.name,
         folder,
-        "this node has taken the place of the one that it was; what was damaged can be removed"
+        "this node has replaced its former identity; the directory with the corrupt data can be deleted"
     );
     if let Err(error) = files::remove(&env, &dir, FORMER_FILE).await {
-        tracing::warn!(%error, "the note about the former node stays until the next start");
+        tracing::warn!(%error, "failed to delete the record of the former identity; will retry at the next start");
     }
 }
 
-/// Has the cluster take out who was to come in place of this node. The answer to that one's join was lost, and the data of this
-/// node is whole again: nobody will ever be the other one.
+/// Asks the cluster to remove a replacement identity that will never be used.
+///
+/// This happens when the replacement's join succeeded but the response was lost, and this node's
+/// data has since become readable again.
 async fn call_off((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch, doors: Doors) {
     let aside = aside(&dir, us);
     let asked = match join::asked(&env, &aside).await {
         Ok(Some(asked)) => asked,
         Ok(None) => return,
         Err(error) => {
-            tracing::warn!(%error, "it cannot be read whether another node was to come in place of this one");
+            tracing::warn!(%error, "failed to check for an unfinished replacement of this node");
             return;
         }
     };
     let look = |parts: &ControlParts| match made_by(parts, &asked) {
-        // Only now: the same request would be given the same node until then.
+        // Keep the request ID until the removal is complete, because until then the same request
+        // would return the same node.
         Some((_, node)) if node.removed_wall_ms.is_some() => Leaving::Gone,
         Some((id, node)) if node.stays() => Leaving::Ask {
             request_id: format!("undamaged-{id}"),
@@ -262,25 +279,27 @@ async fn call_off((env, dir): (Env, PathBuf), us: u64, mut control: StateWatch, 
         return;
     }
     if let Err(error) = join::forget(&env, &aside).await {
-        tracing::warn!(%error, "the note about a node that nobody is stays until the next start");
+        tracing::warn!(%error, "failed to delete the join request of an unused replacement; will retry at the next start");
     }
 }
 
-/// How far a node is that is to leave the cluster.
+/// The progress of a node's removal from the cluster.
 enum Leaving {
-    /// It is out.
+    /// The node has been removed.
     Gone,
-    /// It is to be asked for, and its votes go to the successor; without a name to any.
+    /// The removal must be requested. The node's votes go to `successor`, or to any eligible node
+    /// if that is empty.
     Ask {
         request_id: String,
         node: String,
         successor: String,
     },
-    /// Something else has to happen first.
+    /// The control state must change before the removal can proceed.
     Wait,
 }
 
-/// Asks until a node is gone, and tells each reason why it cannot go once; false when this node ends before.
+/// Requests a node's removal until it is gone, logging a refusal only when its reason changes.
+/// Returns false if this node shuts down first.
 async fn until_gone(
     env: &Env,
     control: &mut StateWatch,
@@ -302,7 +321,7 @@ async fn until_gone(
                     && told != refusal.message
                 {
                     let reason = &refusal.message;
-                    tracing::warn!(node, reason, "a node cannot be taken out yet");
+                    tracing::warn!(node, reason, "cannot remove a node yet; retrying");
                     told = refusal.message;
                 }
                 tokio::time::sleep(env.random.jitter(PAUSE, 0.5)).await;
@@ -316,14 +335,14 @@ async fn until_gone(
     }
 }
 
-/// The node that a request to join has made.
+/// Finds the node that was created by the given join request.
 fn made_by<'a>(parts: &'a ControlParts, request: &str) -> Option<(&'a NodeId, &'a Node)> {
     let request = RequestId::new(request).ok()?;
     let is_it = |node: &Node| node.request_id.as_ref() == Some(&request);
     parts.nodes.iter().find(|(_, node)| is_it(node))
 }
 
-/// Asks for a node to be taken out.
+/// Sends one node removal request to the control group.
 async fn ask(
     doors: &Doors,
     request_id: String,
@@ -344,7 +363,8 @@ async fn ask(
     doors.call(call).await.map(drop)
 }
 
-/// Whoever comes back a second time has a disk that somebody has to look at.
+/// Fails if this disk already holds data from an earlier corruption. Repeated corruption needs an
+/// operator's attention.
 async fn check_first(
     env: &Env,
     dir: &Path,
@@ -363,12 +383,13 @@ async fn check_first(
     }
 }
 
-/// Where the data of a node is kept that was damaged.
+/// Returns the directory that holds the corrupt data of a former node ID.
 fn aside(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("{ASIDE}{node}"))
 }
 
-/// Names are never shared, and the configuration goes on naming the first one.
+/// Returns the name for the replacement node. Node names must be unique, and the configuration
+/// still has the original name.
 fn name_after(config: &Config, former: &Identity) -> String {
     let first = match config.node.name.as_str() {
         "" => former.node_name.as_str(),
@@ -397,7 +418,8 @@ async fn move_files(
     for name in names.iter().filter(|name| which(name)) {
         env.disk.rename(&from.join(name), &to.join(name)).await?;
     }
-    // First where they came to: gone from the other folder alone they would be lost.
+    // Sync the destination first. If only the removal from the source were durable, a crash would
+    // lose the files.
     env.disk.sync_dir(to).await?;
     env.disk.sync_dir(from).await
 }
@@ -420,7 +442,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_former_node_left_is_moved_aside_once_and_not_before_there_is_another_one() {
+    async fn former_data_is_moved_aside_once_and_only_after_the_identity_changes() {
         const SEGMENT: &str = "0000000001.wal";
         const MARK: &str = "started-0";
         let env = memory::env(1);
@@ -441,7 +463,7 @@ mod tests {
         let mark = dir.join(MARK);
         set_aside(&env, &data).await.unwrap();
         let unanswered = files::read(&env, &mark).await.unwrap();
-        assert!(unanswered.is_some(), "there is no other one yet");
+        assert!(unanswered.is_some(), "nothing moves until the node has a new identity");
 
         data.succeed(identity(4)).await.unwrap();
         set_aside(&env, &data).await.unwrap();
@@ -457,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_comes_back_under_its_name_and_the_id_that_it_had() {
+    fn replacement_name_is_the_configured_name_plus_the_former_id() {
         let was = |kept| came_back_as("fra-n1", kept);
         assert!(was("fra-n1-r2"));
         assert!(!was("fra-n1") && !was("fra-n12") && !was("fra-n1-rest"));

@@ -1,7 +1,8 @@
-//! Passing over an entry that stops every replica of a cell: whether it may be, and who writes it.
-//! Promise: an entry that any replica gets past is never passed over, nor one that does not exist. To ask
-//! again is answered as the first time.
-//! Not here: what a replica does about it (`raft`).
+//! Skips a poison log entry that halts every replica of a cell: validates the request and has the
+//! leader write a skip marker.
+//!
+//! An entry is never skipped if it does not exist or if any replica has applied it. The request is
+//! idempotent. The `raft` crate implements how replicas handle the marker.
 
 use std::time::Duration;
 
@@ -18,16 +19,17 @@ use crate::cells::LocalCell;
 use crate::refuse;
 use crate::status::{Gatherer, OwnAccount};
 
-/// Whoever leads the log is looked for so long: some elections of the slowest profile.
+/// How long to search for the cell's Raft leader. Covers several elections in the slowest timing
+/// profile.
 const LEADER_WITHIN: Duration = Duration::from_secs(6);
-/// Replicas are waited for so long to go on. One that needs longer is named.
+/// How long to wait for the replicas to resume. Slower replicas are listed in the response.
 const GO_ON_WITHIN: Duration = Duration::from_secs(3);
-/// Pause between two looks.
+/// Polling interval while waiting for a leader or for the replicas to resume.
 const AGAIN: Duration = Duration::from_millis(200);
-/// One question to one node.
+/// Timeout for one request to one node.
 const ASK_WAIT: Duration = Duration::from_secs(2);
 
-/// Writes into the log that this node's replica leads.
+/// Appends a skip marker to a cell's log. The local replica must be the leader.
 pub(crate) async fn write(
     cell: &LocalCell,
     word: SkipWordRequest,
@@ -37,14 +39,14 @@ pub(crate) async fn write(
     if let Some(logged) = cell.group.passed_over(index) {
         return Ok(SkipWordResponse { logged });
     }
-    // Judged here as well: between the accounts and this moment another replica may have come to lead,
-    // which has applied the entry and answered for it.
+    // Validate again: since the statuses were collected, a replica that applied the entry and
+    // responded to its client may have become the leader.
     match cell.group.halted().borrow().as_deref() {
         Some(halt) if halt.index == index && halt.cure == Cure::Skip => {}
         None if *cell.group.applied().borrow() < index => return Err(refuse::not_leader(None)),
         _ => {
             return Err(refused(format!(
-                "the replica that leads did not stop at entry {index}: nothing is to be passed over"
+                "cannot skip entry {index}: the leader's replica is not halted at that entry"
             )));
         }
     }
@@ -69,14 +71,14 @@ fn refused(message: impl Into<String>) -> Refusal {
     api::errors::refusal(ErrorReason::WrongState, message)
 }
 
-/// What a node says of its own replica.
+/// One node's report on its own replica of the cell.
 struct Account<'a> {
     node: &'a str,
     view: &'a GroupView,
     halted: Option<&'a HaltView>,
 }
 
-/// The accounts of those that hold a replica of the cell.
+/// Extracts the reports of the nodes that have a replica of the cell.
 fn accounts<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<Account<'a>> {
     let of = |said: &'a NodeStatusResponse| {
         let node = said.node.as_ref()?.node.as_str();
@@ -91,16 +93,16 @@ fn accounts<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<Account<'a>> {
     all.iter().filter_map(of).collect()
 }
 
-/// What is to be done for an entry that may be passed over.
+/// The outcome of validating a request to skip an entry.
 #[derive(Debug, PartialEq, Eq)]
 enum Judged {
-    /// The word is to be written.
+    /// The skip marker must be written.
     Write,
-    /// It was, at this index.
+    /// The skip marker was already written, at this log index.
     Written(u64),
 }
 
-/// Whether an entry may be passed over, or why not.
+/// Checks whether an entry may be skipped, and returns an explanation if it may not.
 fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, String> {
     let words = said.iter().flat_map(|one| &one.view.passed_over);
     if let Some(word) = words.into_iter().find(|word| word.index == index) {
@@ -108,7 +110,7 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
     }
     let committed = said.iter().map(|one| one.view.committed).max();
     let Some(committed) = committed else {
-        return Err("no node that holds a replica of the cell answers".to_owned());
+        return Err("no node with a replica of the cell responded".to_owned());
     };
     if index > committed {
         return Err(format!(
@@ -123,15 +125,15 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
             Some(halt) if halt.index == index && halt.skippable => stopped += 1,
             Some(halt) if halt.index == index => {
                 return Err(format!(
-                    "what stopped the replica on {} is not cured by passing over an entry: {}",
+                    "the replica on {} halted for a reason that skipping an entry cannot fix: {}",
                     one.node, halt.reason
                 ));
             }
-            // One that must be replaced says nothing about this entry.
+            // A replica that must be replaced is no evidence about this entry.
             Some(halt) if !halt.skippable => {}
             Some(halt) => {
                 return Err(format!(
-                    "the replica on {} stopped at entry {}, not at {index}",
+                    "the replica on {} halted at entry {}, not at {index}",
                     one.node, halt.index
                 ));
             }
@@ -141,23 +143,24 @@ fn judge(index: u64, voters: usize, said: &[Account<'_>]) -> Result<Judged, Stri
         return Ok(Judged::Write);
     }
     Err(format!(
-        "{stopped} of {voters} replicas are known to have stopped at entry {index}, and a majority must have"
+        "only {stopped} of {voters} replicas are known to be halted at entry {index}; skipping \
+         it requires a majority"
     ))
 }
 
 fn gets_past(index: u64, one: &Account<'_>) -> String {
     let covered = match one.view.snapshot >= index {
-        true => ", and its snapshot holds the effect of it",
+        true => " and its snapshot includes that entry",
         false => "",
     };
     format!(
-        "the replica on {} has applied entry {index}{covered}: nothing is to be passed over. A replica \
-         that stopped alone is replaced, not helped",
+        "the replica on {} has applied entry {index}{covered}, so the entry cannot be skipped; \
+         replace the halted replicas instead",
         one.node
     )
 }
 
-/// Judges, writes and waits until the replicas go on.
+/// Validates a skip request, writes the skip marker and waits for the replicas to resume.
 pub(crate) async fn skip(
     gatherer: &Gatherer,
     request: SkipEntryRequest,
@@ -192,10 +195,11 @@ fn find(gatherer: &Gatherer, name: &str) -> Result<(CellId, Cell), Refusal> {
     let found = cells.find(|(_, cell)| cell.name == name);
     found
         .map(|(id, cell)| (*id, cell.clone()))
-        .ok_or_else(|| refuse::field_invalid("cell", format!("there is no cell {name}")))
+        .ok_or_else(|| refuse::field_invalid("cell", format!("{name} does not exist")))
 }
 
-/// A program of an earlier release cannot read such an entry and would stop for good.
+/// Checks that every voter runs a release that supports skip markers. An older release cannot
+/// decode one and would halt permanently.
 fn check_programs(gatherer: &Gatherer, cell: &Cell) -> Result<(), Refusal> {
     let control = gatherer.account.control.latest();
     let old = cell.voters().find_map(|member| {
@@ -205,12 +209,13 @@ fn check_programs(gatherer: &Gatherer, cell: &Cell) -> Result<(), Refusal> {
     match old {
         None => Ok(()),
         Some(node) => Err(refused(format!(
-            "the program on {node} is too old to pass over an entry: upgrade it first"
+            "node {node} runs a release that cannot skip entries; upgrade it first"
         ))),
     }
 }
 
-/// Finds whoever leads the log, though no replica serves, and has it write.
+/// Finds the cell's Raft leader, which exists even when all replicas are halted, and has it write
+/// the skip marker.
 async fn write_at_leader(
     gatherer: &Gatherer,
     (id, name): (CellId, &str),
@@ -232,7 +237,7 @@ async fn write_at_leader(
     }
 }
 
-/// The node that the newest term names.
+/// Returns the leader reported by the replica with the highest term.
 async fn leader(gatherer: &Gatherer, name: &str) -> Option<u64> {
     let all = gatherer.accounts().await;
     let said = accounts(name, &all);
@@ -257,11 +262,12 @@ async fn write_at(
     let doors = &gatherer.account.doors;
     match doors.skip_word(node, cell.0, word, ASK_WAIT).await? {
         forward_answer::Response::SkipWord(written) => Ok(written.logged),
-        _ => Err(refuse::internal("a node answered something else")),
+        _ => Err(refuse::internal("unexpected response to a skip marker request")),
     }
 }
 
-/// Waits until the replicas have gone on behind the word; those that have, and those that have not.
+/// Waits for the replicas to apply the skip marker. Returns the names of the nodes that have
+/// resumed and of those that have not.
 async fn wait(
     gatherer: &Gatherer,
     name: &str,
@@ -298,7 +304,8 @@ mod tests {
 
     use super::*;
 
-    /// A replica that has applied so far, and where it stopped, if it did.
+    /// Builds the status of a replica from its applied index and, if it is halted, the halt index
+    /// and whether the entry is skippable.
     fn replica(applied: u64, halted: Option<(u64, bool)>) -> GroupView {
         GroupView {
             committed: 100,
@@ -326,25 +333,25 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_passed_over_when_a_majority_stopped_at_it_and_nobody_got_past() {
+    fn entry_is_skippable_when_a_majority_halted_and_none_applied_it() {
         let at_40 = || replica(39, Some((40, true)));
         assert_eq!(judged(40, &[at_40(), at_40(), at_40()]), Ok(Judged::Write));
         assert_eq!(
             judged(40, &[at_40(), at_40()]),
             Ok(Judged::Write),
-            "one is away"
+            "one replica is unreachable"
         );
         assert_eq!(
             judged(40, &[at_40(), at_40(), replica(20, None)]),
             Ok(Judged::Write),
-            "one is behind"
+            "one replica is lagging"
         );
         let differs = replica(30, Some((31, false)));
         assert_eq!(judged(40, &[at_40(), at_40(), differs]), Ok(Judged::Write));
     }
 
     #[test]
-    fn an_entry_that_was_passed_over_is_answered_by_its_first_word_and_no_other_entry_is() {
+    fn repeated_skip_returns_the_original_marker_only_for_that_entry() {
         let mut went_on = replica(100, None);
         went_on.passed_over.push(PassedOver {
             index: 40,
@@ -356,10 +363,10 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_finger_passes_over_nothing() {
+    fn mistaken_skip_requests_are_refused() {
         let at_40 = || replica(39, Some((40, true)));
         let says = |judged: Result<Judged, String>, text: &str| {
-            let said = judged.expect_err("it is refused");
+            let said = judged.expect_err("the request is refused");
             assert!(said.contains(text), "{said}");
         };
         let well = || replica(100, None);
@@ -370,21 +377,21 @@ mod tests {
         says(judged(101, &[at_40(), at_40()]), "committed up to 100");
         says(
             judged(41, &[at_40(), at_40()]),
-            "stopped at entry 40, not at 41",
+            "halted at entry 40, not at 41",
         );
         says(
             judged(40, &[at_40(), at_40(), well()]),
-            "replaced, not helped",
+            "replace the halted replicas instead",
         );
         says(judged(40, &[at_40()]), "1 of 3 replicas");
         says(judged(40, &[]), "no node");
         let newer = replica(39, Some((40, false)));
-        says(judged(40, &[newer]), "not cured");
+        says(judged(40, &[newer]), "cannot fix");
         let mut snapped = well();
         snapped.snapshot = 60;
         says(
             judged(40, &[at_40(), at_40(), snapped]),
-            "its snapshot holds",
+            "its snapshot includes",
         );
     }
 }

@@ -1,7 +1,9 @@
-//! Starting a node, in the order in which its parts need each other.
-//! Promise: ports, directory and log are checked before anything is served; whatever stops the
-//! start is named with what to do; a running node ends only by `shutdown` or by its `failure`.
-//! Not here: what the parts do.
+//! Node startup: validates the configuration, binds the ports, opens the storage and starts the
+//! components.
+//!
+//! The ports, the data directory and the log are all checked before any request is served. Every
+//! startup error says what to do next. A running node stops only through `shutdown` or a fatal
+//! error reported by `failure`. The `builder` module constructs the components.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -22,7 +24,7 @@ use tokio::time::Instant;
 use crate::assemble::{Given, assemble};
 use crate::cells::Cells;
 use crate::cluster::ClusterView;
-use crate::config::{Config, ConfigFault, Layered, LimitsConfig, Live, Reloaded};
+use crate::config::{Config, ConfigFault, Layered, Live, RaftConfig, Reloaded};
 use crate::control::{ControlMachine, StateWatch};
 use crate::doors::Doors;
 use crate::error::NodeError;
@@ -37,20 +39,22 @@ use crate::replace;
 use crate::spool::{Shelf, Spool};
 use crate::telemetry::Telemetry;
 
-/// Log segments below this size are those of tests and of `dev`: caches shrink with them.
+/// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
+/// smaller caches.
 const SMALL_SEGMENT_MIB: u32 = 8;
 
-/// Segments of the log for which the audit journal leaves room on the disk: with those of 64 MiB 4 GiB, in which
-/// the next snapshot of a million conversations has room, and what is archived between two sweeps.
+/// Free disk space that the audit journal must leave, in log segments. With 64 MiB segments this is
+/// 4 GiB: enough for the next snapshot of a million conversations plus the data archived between
+/// two sweeps.
 const JOURNAL_LEAVES_SEGMENTS: u64 = 64;
 
-/// A running node. Dropping it does not stop it.
+/// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
 pub struct Node {
     running: Arc<Running>,
 }
 
-/// The parts of a running node that its end needs.
+/// The components of a running node that are needed to inspect it and shut it down.
 pub(crate) struct Running {
     pub(crate) identity: Identity,
     pub(crate) addresses: Addresses,
@@ -60,7 +64,7 @@ pub(crate) struct Running {
     pub(crate) health: Health,
     pub(crate) api: Server,
     pub(crate) peer: Server,
-    /// It answers until the node has gone: what happens meanwhile is seen from there.
+    /// The admin HTTP server. It runs until shutdown completes, so that shutdown can be monitored.
     pub(crate) admin: Option<Server>,
     pub(crate) streams: Streams,
     pub(crate) control: GroupHandle<ControlMachine>,
@@ -74,46 +78,47 @@ pub(crate) struct Running {
     pub(crate) hands: Hands,
     pub(crate) spool: Spool,
     pub(crate) live: Live,
-    /// The directory's lock, until the node has gone.
+    /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
 }
 
-/// Where a node listens.
+/// The addresses on which a node listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Addresses {
-    /// For clients.
+    /// The address of the client API.
     pub api: SocketAddr,
-    /// For other nodes.
+    /// The address for traffic between nodes.
     pub peer: SocketAddr,
-    /// For whoever looks after the node, if it listens there.
+    /// The address of the admin HTTP server, if it is enabled.
     pub admin: Option<SocketAddr>,
 }
 
 impl Node {
-    /// Where it listens, with the ports that were chosen.
+    /// Returns the bound addresses, including any ports assigned by the operating system.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         self.running.addresses
     }
 
-    /// Who it is.
+    /// Returns the node's identity: its cluster, ID, name and site.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.running.identity
     }
 
-    /// Follows whether it takes clients' calls: from the first leaders on until it drains.
+    /// Returns a watch on whether the node accepts client requests. It first becomes true after
+    /// leaders are elected, and becomes false when the node drains.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.running.said.is_ready.subscribe()
     }
 
-    /// Follows the state of the control group here.
+    /// Returns a watch on the local control state.
     pub(crate) fn control(&self) -> StateWatch {
         self.running.cluster.follow()
     }
 
-    /// Whether this node leads a cell, as far as it knows.
+    /// Returns true if this node believes that it leads at least one cell.
     #[must_use]
     pub fn leads_a_cell(&self) -> bool {
         let cells = self.running.cells.all();
@@ -122,19 +127,20 @@ impl Node {
             .any(|cell| cell.group.leadership().borrow().is_self)
     }
 
-    /// What its replicas have, for whoever runs several nodes in one process and judges them.
+    /// Returns an inspector for this node's replicas, for harnesses that run several nodes in one
+    /// process and check invariants.
     #[must_use]
     pub fn inside(&self) -> crate::inside::Inside {
         crate::inside::Inside::new(self.running.clone())
     }
 
-    /// The cells that have a replica here.
+    /// Returns the manager of this node's cell replicas.
     #[cfg(test)]
     pub(crate) fn cells(&self) -> &crate::cells::Cells {
         &self.running.cells
     }
 
-    /// Resolves when the node can be of no more use, and says why.
+    /// Waits until the node fails fatally and returns the error.
     pub async fn failure(&self) -> Arc<NodeError> {
         let mut failure = self.running.failure.subscribe();
         match failure
@@ -147,17 +153,18 @@ impl Node {
         }
     }
 
-    /// Reads the configuration again, as `by` asked for, and takes over the keys that a running node can take
-    /// over. The log says what was taken over and what waits for a restart.
+    /// Reloads the configuration on behalf of `by` and applies the keys that can change at runtime.
+    /// Logs which changes were applied and which require a restart.
     ///
     /// # Errors
-    /// Every fault of the configuration; then nothing has changed.
+    /// Returns all validation errors if the configuration is invalid. In that case nothing is
+    /// changed.
     pub fn reload(&self, by: &str) -> Result<Reloaded, Vec<ConfigFault>> {
         self.running.hands.reload(by)
     }
 
-    /// Goes away in order; returns within `drain.deadline_ms` and a second. A second call returns
-    /// at once.
+    /// Shuts the node down gracefully. Returns within `drain.deadline_ms` plus one second. Later
+    /// calls return immediately.
     pub async fn shutdown(&self) {
         let deadline_ms = self.running.live.follow().borrow().drain.deadline_ms;
         let deadline = Duration::from_millis(deadline_ms);
@@ -174,22 +181,23 @@ impl Node {
         &self.running.telemetry
     }
 
-    /// Stops at once and tells nobody, as the end of its process would: for tests.
+    /// Stops the node immediately without notifying clients or peers, to simulate a crash in tests.
     pub async fn kill(&self) {
         self.running.api.cut();
         self.running.close().await;
     }
 }
 
-/// The environment of a process that runs nodes on this machine, or reads what they have left.
+/// Creates the production environment, for a process that runs nodes on this machine or reads their
+/// data directories.
 ///
 /// # Errors
-/// When the system gives no threads.
+/// Fails if the operating system cannot create the threads.
 pub fn production(threads: Threads) -> std::io::Result<Production> {
     Env::production(threads, Arc::new(SledIndexes))
 }
 
-/// Ports that are bound and not yet served.
+/// Listeners that are bound but not yet serving.
 pub(crate) struct Bound {
     pub(crate) api: Box<dyn Listener>,
     pub(crate) peer: Box<dyn Listener>,
@@ -198,7 +206,7 @@ pub(crate) struct Bound {
     pub(crate) advertised: Advertised,
 }
 
-/// What the disk holds.
+/// The opened contents of the data directory.
 pub(crate) struct Kept {
     pub(crate) dir: PathBuf,
     pub(crate) data: DataDir,
@@ -212,24 +220,27 @@ pub(crate) struct Kept {
     pub(crate) group_options: GroupOptions,
 }
 
-/// Starts a node: a founder after `init`, a member after it joined, or a new one that joins first.
+/// Starts a node. If the data directory does not belong to a cluster yet, the node first joins one
+/// through `cluster.join`.
 ///
 /// # Errors
-/// See [`NodeError`]; nothing is left running.
+/// See [`NodeError`]. No tasks are left running after an error.
 pub async fn run(config: Config, env: Env) -> Result<Node, NodeError> {
     run_in(Layered::of_program(config), env, Process::default()).await
 }
 
-/// The same in a process that lets operators change its log and read its configuration again.
+/// Starts a node like [`run`], and also lets operators change the log filter and reload the
+/// configuration at runtime.
 ///
 /// # Errors
-/// See [`NodeError`]; nothing is left running.
+/// See [`NodeError`]. No tasks are left running after an error.
 pub async fn run_in(layered: Layered, env: Env, process: Process) -> Result<Node, NodeError> {
     let archive = archive_options(&layered.config);
     run_with(layered, env, process, archive).await
 }
 
-/// The same with an archive of other bounds than the configuration's, which are given in days and whole GiB.
+/// Starts a node with explicit archive limits. The configuration can express them only in days and
+/// whole GiB.
 pub(crate) async fn run_with(
     layered: Layered,
     env: Env,
@@ -289,7 +300,7 @@ async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
     let (peer, peer_address) = listen("listen.peer", config.listen.peer).await?;
     let admin = match config.listen.admin() {
         Ok(Some(address)) => Some(listen("listen.admin", address).await?),
-        // What cannot be read was refused as a problem of the configuration.
+        // An invalid address was already rejected by configuration validation.
         Ok(None) | Err(_) => None,
     };
     let (admin, admin_address) = admin.unzip();
@@ -313,7 +324,8 @@ async fn bind(config: &Config, env: &Env) -> Result<Bound, NodeError> {
         if let Some(address) = address
             && !address.ip().is_loopback()
         {
-            tracing::warn!(key, %address, "OPEN TO OTHER MACHINES WITHOUT CREDENTIALS: whoever reaches this port may do everything");
+            tracing::warn!(key, %address, "UNAUTHENTICATED PORT IS REACHABLE FROM OTHER MACHINES: anyone who can connect to it \
+             has full access");
         }
     }
     Ok(Bound {
@@ -378,11 +390,12 @@ async fn open(
         archive,
         shelf,
         archive_options,
-        group_options: group_options(&config.limits),
+        group_options: group_options(&config.raft),
     })
 }
 
-/// Log and snapshots. Of a node that is to be replaced when they are damaged all of them are read before anything runs on them.
+/// Opens the write-ahead log and the snapshot store. If `node.replace_damaged` is set, also
+/// verifies every snapshot before any replica starts.
 async fn stored(
     config: &Config,
     env: &Env,
@@ -393,26 +406,26 @@ async fn stored(
         snapshots.check().await?;
     }
     let (wal, notices) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
-    // A cut torn tail is the usual trace of a crash: said, and nothing that anybody has to mend.
+    // A truncated torn write is normal after a crash. It is logged but needs no operator action.
     for notice in &notices {
         tracing::warn!(
             at_node = config.node_name(),
             %notice,
-            "the log was put right"
+            "repaired the write-ahead log at startup"
         );
     }
     Ok((wal, snapshots))
 }
 
-fn group_options(limits: &LimitsConfig) -> GroupOptions {
+fn group_options(config: &RaftConfig) -> GroupOptions {
     GroupOptions {
-        snapshot_log_bytes: u64::from(limits.snapshot_log_mib) << 20,
-        keep_entries: u64::from(limits.keep_entries),
+        snapshot_log_bytes: u64::from(config.snapshot_threshold_mib) << 20,
+        keep_entries: u64::from(config.trailing_entries),
         ..GroupOptions::default()
     }
 }
 
-/// The archive's bounds by the configuration.
+/// Returns the archive's retention limits from the configuration.
 pub(crate) fn archive_options(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
         archive_days: config.storage.archive_days,

@@ -1,4 +1,4 @@
-//! Claims about founding, starting and restarting.
+//! Tests for bootstrapping, starting, joining and restarting nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ fn config(site: &str) -> Config {
 
 async fn refused(config: Config, env: &Env) -> NodeError {
     match run(config, env.clone()).await {
-        Ok(_) => panic!("the node started"),
+        Ok(_) => panic!("expected startup to fail"),
         Err(error) => error,
     }
 }
@@ -45,7 +45,7 @@ async fn founded(env: &Env) -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_is_founded_once() {
+async fn data_directory_can_be_initialized_only_once() {
     let env = memory::env(1);
     let identity = init(&config("sha"), &env, InitOptions::default())
         .await
@@ -68,7 +68,7 @@ async fn a_directory_is_founded_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_faulty_first_floor_plan_founds_nothing() {
+async fn invalid_initial_routing_config_leaves_the_directory_uninitialized() {
     let env = memory::env(1);
     let options = InitOptions {
         floor: Some("[nonsense]\nx = 1\n".to_owned()),
@@ -81,7 +81,7 @@ async fn a_faulty_first_floor_plan_founds_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_of_another_site_or_profile_is_refused() {
+async fn site_or_profile_mismatch_is_refused() {
     let env = memory::env(1);
     init(&config("sha"), &env, InitOptions::default())
         .await
@@ -90,7 +90,7 @@ async fn a_directory_of_another_site_or_profile_is_refused() {
     other.node.data_dir = "/sha".to_owned();
     let error = refused(other, &env).await.to_string();
     assert!(
-        error.starts_with("site.name is \"fra\" in the configuration and \"sha\""),
+        error.starts_with("site.name is \"fra\" in the configuration but \"sha\""),
         "{error}"
     );
     let mut other = config("sha");
@@ -103,7 +103,7 @@ async fn a_directory_of_another_site_or_profile_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_in_use_and_a_port_in_use_are_named() {
+async fn directory_in_use_and_port_in_use_are_reported() {
     let env = memory::env(1);
     let node = founded(&env).await;
     let error = refused(config("sha"), &env).await.to_string();
@@ -117,7 +117,7 @@ async fn a_directory_in_use_and_a_port_in_use_are_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_log_was_lost_does_not_vote_again() {
+async fn node_with_a_lost_log_refuses_to_start() {
     let env = memory::env(1);
     let node = founded(&env).await;
     node.kill().await;
@@ -127,13 +127,13 @@ async fn a_node_whose_log_was_lost_does_not_vote_again() {
     }
     let error = refused(config("sha"), &env).await.to_string();
     assert!(
-        error.starts_with("the control group ran before on this node and its log in /sha is empty"),
+        error.starts_with("the control group previously ran on this node, but its log in /sha is empty"),
         "{error}"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_killed_between_its_mark_and_its_first_entry_starts_again() {
+async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     let env = memory::env(1);
     let identity = init(&config("sha"), &env, InitOptions::default())
         .await
@@ -172,18 +172,18 @@ async fn a_node_killed_between_its_mark_and_its_first_entry_starts_again() {
         joining.cluster.join = vec![node.addresses().peer.to_string()];
         let (joined, _) = crate::join::join(&joining, &env, other, &advertised)
             .await
-            .expect("it has founded its cluster");
+            .expect("the cluster was bootstrapped");
         assert_eq!(joined.node_id, 2);
         node.kill().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_interrupted_founding_does_not_found_under_a_joined_identity() {
+async fn joined_node_ignores_a_leftover_bootstrap_file() {
     let env = memory::env(1);
     let node = founded(&env).await;
     let left = files::read(&env, Path::new("/sha/founding.toml")).await;
-    let left = left.unwrap().expect("the founder keeps it at first");
+    let left = left.unwrap().expect("the bootstrap file exists at first");
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
     let dir = Path::new("/fra");
@@ -194,7 +194,7 @@ async fn an_interrupted_founding_does_not_found_under_a_joined_identity() {
     let joined = run(joining, env.clone()).await.unwrap();
     assert_eq!(joined.identity().cluster_id, node.identity().cluster_id);
     let kept = files::read(&env, &dir.join("founding.toml")).await.unwrap();
-    assert_eq!(kept, None, "joining removes it");
+    assert_eq!(kept, None, "joining removes the bootstrap file");
     files::write(&env, dir, "founding.toml", left)
         .await
         .unwrap();
@@ -206,7 +206,7 @@ async fn an_interrupted_founding_does_not_found_under_a_joined_identity() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_is_taken_and_another_profile_are_refused_at_joining() {
+async fn join_is_refused_for_a_duplicate_name_or_different_profile() {
     let env = memory::env(1);
     let node = founded(&env).await;
     let seed = node.addresses().peer.to_string();
@@ -224,7 +224,7 @@ async fn a_name_that_is_taken_and_another_profile_are_refused_at_joining() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_asks_to_join_twice_gets_the_same_id() {
+async fn repeated_join_returns_the_same_node_id() {
     let env = memory::env(1);
     let node = founded(&env).await;
     let advertised = crate::join::Advertised {
@@ -248,7 +248,7 @@ async fn a_node_that_asks_to_join_twice_gets_the_same_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_nodes_restarted_with_their_directories_are_the_same_cluster() {
+async fn restarted_nodes_keep_their_cluster_identity() {
     let env = memory::env(1);
     let options = DevOptions {
         data: Some(PathBuf::from("/data")),
@@ -259,7 +259,7 @@ async fn three_nodes_restarted_with_their_directories_are_the_same_cluster() {
         let dev = dev(env.clone(), options.clone()).await.unwrap();
         timeout(Duration::from_secs(20), dev.ready())
             .await
-            .expect("they form or find each other again");
+            .expect("the cluster becomes ready");
         let address = dev.nodes()[1].addresses().api.to_string();
         let channel = link::connect(Arc::clone(&env.network), address, None)
             .await

@@ -1,6 +1,7 @@
-//! The other replicas of a cell, asked for a checkpoint over the stream between nodes.
-//! Promise: what a replica does not say in time counts as unknown; nothing is asked twice here.
-//! Not here: who is asked and what follows (`conversation`).
+//! Fetches checkpoint hashes from a cell's other replicas over the peer connection.
+//!
+//! A replica that does not respond in time counts as unknown, and requests are not retried here.
+//! The `actors` crate chooses which replicas to query and compares the results.
 
 use std::time::Duration;
 
@@ -12,10 +13,10 @@ use pb::raft::v1::{CellBehind, CellForgotten, CellMark, CellMarkResponse};
 
 use crate::doors::Doors;
 
-/// One question to one node.
+/// Timeout for one request to one node.
 const ASK_WAIT: Duration = Duration::from_secs(1);
 
-/// The replicas of one cell on other nodes.
+/// Queries the replicas of one cell on other nodes.
 pub(crate) struct PeerVoters {
     doors: Doors,
     cell: CellId,
@@ -35,7 +36,7 @@ impl Voters for PeerVoters {
     }
 }
 
-/// What a node answers for its own replica.
+/// Encodes the local replica's checkpoint hashes as a response to a peer.
 pub(crate) fn answer(seen: Seen) -> CellMarkResponse {
     let said = match seen {
         Seen::Mark { log, machine } => Said::Mark(CellMark {

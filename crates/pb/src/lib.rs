@@ -1,9 +1,11 @@
-//! Messages generated from `proto/`.
-//! Promise: the types are exactly the schema; the descriptor bytes are those that were compiled.
-//! Not here: services (`rpc`), meaning (`domain`), conversion (`wire`, `api`).
+//! Protobuf messages generated from `proto/`.
+//!
+//! The types mirror the schemas exactly and contain no logic. `DESCRIPTORS` contains the
+//! descriptors that they were generated from. The gRPC services are in `grpc`, and conversions to
+//! domain types are in `codec` and `api`.
 #![allow(
     missing_docs,
-    reason = "generated from schemas that carry the comments"
+    reason = "generated code; the comments are in the schemas"
 )]
 #![allow(clippy::all, reason = "generated code")]
 
@@ -18,7 +20,7 @@ pub mod api {
     }
 }
 
-/// What a company's own services are asked.
+/// Messages for hooks: external services that the deploying company implements.
 pub mod hook {
     /// Version 1 of the hooks.
     pub mod v1 {
@@ -26,7 +28,7 @@ pub mod hook {
     }
 }
 
-/// What nodes say to each other.
+/// Messages exchanged between nodes.
 pub mod raft {
     /// Version 1 of the peer protocol.
     pub mod v1 {
@@ -34,9 +36,9 @@ pub mod raft {
     }
 }
 
-/// What is stored: log entries and snapshots.
+/// Persisted messages: log entries and snapshots.
 pub mod store {
-    /// Version 1 of the stored form.
+    /// Version 1 of the storage format.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/antiphon.store.v1.rs"));
     }

@@ -1,94 +1,99 @@
-//! Conversations that have left the state of their cell, as those who read them see it.
-//! Promise: what is given is what was sealed, byte for byte; a record that this node lacks is asked of
-//! others before it is said to be missing.
-//! Not here: files and indexes (`store`), what the bytes say (`wire`), who may read them (`api`).
+//! Read access to archived conversations, which have been evicted from their cell's state.
+//!
+//! A record is returned exactly as it was sealed, byte for byte. If this node lacks a record, it
+//! queries other nodes before reporting the record as missing. Files and indexes are in `storage`,
+//! the record format is in `codec`, and authorization is in `api`.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 pub use pb::api::v1::{GetReportResponse, ReportBy, ReportRow};
 
-/// Records of one page at most.
+/// Maximum number of records in one page.
 pub const ARCHIVE_PAGE_MAX: usize = 256;
 
-/// By what archived conversations are looked for; always newest first.
+/// Selects which archived conversations to search for. Results are always newest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveBy {
-    /// One customer: the key that the writer gave.
+    /// Conversations of one customer, identified by the key that the archive writer assigned.
     Customer(Bytes),
-    /// An agent who took part.
+    /// Conversations in which this agent participated.
     Agent(String),
-    /// Any.
+    /// All conversations in the time range.
     Time,
 }
 
-/// Where a conversation stands among those that have ended: by its end, then by its own log index. A page is
-/// newest first, so what follows a place is lower.
+/// A pagination cursor into the archive, ordered by close time and then by conversation.
+///
+/// Pages are newest first, so results that follow a cursor compare lower than it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchivePlace {
-    /// When it was closed, Unix milliseconds.
+    /// When the conversation was closed, in Unix milliseconds.
     pub closed_ms: u64,
-    /// The log index of its opening.
+    /// The log index of the entry that opened the conversation.
     pub conversation: u64,
 }
 
-/// What is looked for.
+/// A search for archived conversations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveQuery {
-    /// By what.
+    /// Which conversations to match.
     pub by: ArchiveBy,
-    /// Closed at or after this, Unix milliseconds.
+    /// The earliest close time to match (inclusive), in Unix milliseconds.
     pub from_ms: u64,
-    /// Closed before this, Unix milliseconds.
+    /// The latest close time to match (exclusive), in Unix milliseconds.
     pub to_ms: u64,
-    /// Where the page before ended.
+    /// The cursor returned with the previous page, or `None` for the first page.
     pub after: Option<ArchivePlace>,
-    /// At most so many, held to [`ARCHIVE_PAGE_MAX`].
+    /// The maximum number of records to return, capped at [`ARCHIVE_PAGE_MAX`].
     pub size: usize,
 }
 
-/// One page, newest first.
+/// One page of archive search results, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchivePage {
-    /// The records' bytes.
+    /// The encoded records.
     pub records: Vec<Bytes>,
-    /// Records that are damaged here and being fetched from others; they are left out.
+    /// The number of records omitted because the local copy is corrupt and is being fetched from
+    /// other nodes.
     pub damaged: u32,
-    /// Conversations of the page that no archive can read any more, by the log index of their opening.
+    /// Conversations in this page that are unreadable in every archive, identified by the log index
+    /// that opened them.
     pub lost: Vec<u64>,
-    /// Where to go on; `None` at the end.
+    /// The cursor for the next page, or `None` if this is the last page.
     pub next: Option<ArchivePlace>,
 }
 
-/// Of what and of which days the sums are asked for.
+/// The grouping and date range of a historical report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportQuery {
-    /// By what they are made.
+    /// The dimension to group by.
     pub by: ReportBy,
-    /// One name, day by day; `None` for all names, each with its days together.
+    /// If set, reports this one name with a row per day. Otherwise reports every name, summed over
+    /// all days.
     pub name: Option<String>,
-    /// UTC days, counted from 1970-01-01.
+    /// The UTC days to include, as days since 1970-01-01.
     pub days: RangeInclusive<u32>,
 }
 
-/// Why an archive has no answer.
+/// An error reading from the archive.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
-    /// Neither this node nor another one can say at present.
+    /// No archive, local or remote, can currently serve the request.
     #[error("the archive cannot be read: {reason}")]
     Unreachable {
-        /// What failed.
+        /// A description of the underlying failure.
         reason: String,
     },
-    /// Every archive was asked, and none can read it any more.
-    #[error("its record is damaged in every archive")]
+    /// The record is unreadable in every archive.
+    #[error("the conversation's record is damaged in every archive")]
     Lost,
 }
 
-/// The archives of a cell's replicas.
+/// Reads from the archives kept by a cell's replicas.
 #[async_trait::async_trait]
 pub trait Archive: Send + Sync + 'static {
-    /// The bytes of one conversation; `None` when no archive has it.
+    /// Returns the encoded record of a conversation, or `None` if no archive has it.
     ///
     /// # Errors
     /// See [`ArchiveError`].
@@ -98,13 +103,13 @@ pub trait Archive: Send + Sync + 'static {
         conversation: u64,
     ) -> Result<Option<Bytes>, ArchiveError>;
 
-    /// Conversations of a cell.
+    /// Returns one page of the cell's archived conversations that match `query`.
     ///
     /// # Errors
     /// See [`ArchiveError`].
     async fn find(&self, cell: u32, query: ArchiveQuery) -> Result<ArchivePage, ArchiveError>;
 
-    /// What ended in a cell: by day, the latest first, or by name.
+    /// Returns totals for a cell's closed conversations, either by day (latest first) or by name.
     ///
     /// # Errors
     /// See [`ArchiveError`].
@@ -115,7 +120,7 @@ pub trait Archive: Send + Sync + 'static {
     ) -> Result<GetReportResponse, ArchiveError>;
 }
 
-/// An archive that keeps nothing: for a cell from which nothing ever leaves.
+/// An always-empty archive, for cells that never evict conversations.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoArchive;
 

@@ -1,8 +1,12 @@
-//! The way from an edge to the owner of a group.
-//! Promise: a call answered with a refusal that carries a retry hint may be asked again with the
-//! same request id; a stream that ends without a word has lost its path; a stream does nothing but
-//! what its reader pulls.
-//! Not here: finding the leader (`node`), judging the call (`api::owner`).
+//! Interfaces for forwarding client requests from an edge to a group's leader, and for
+//! administering the cluster.
+//!
+//! A call that is refused with a retry hint can be retried with the same request ID. A stream that
+//! ends without a final message has lost its route to the leader. Streams are pull-based: they make
+//! progress only when the reader polls them.
+//!
+//! Leader discovery is implemented in `forward`, and request validation in the leader handlers of
+//! `api`.
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,55 +24,63 @@ use pb::raft::v1::{
 use runtime::mailbox;
 use runtime::trace::Trace;
 
-/// The answer to a unary call.
+/// The result of a forwarded unary call.
 pub type CallAnswer = Result<forward_answer::Response, Refusal>;
 
-/// Reaches the owner of the group that a call names.
+/// Sends requests to the leader of the group that each request names.
 #[async_trait::async_trait]
 pub trait Door: Send + Sync + 'static {
-    /// Asks and waits, no longer than the call's own deadline.
+    /// Sends a unary call and waits for the response, at most until the call's deadline.
     async fn call(&self, call: ForwardCall) -> CallAnswer;
 
-    /// Opens a stream with its first message. Nothing is lost by asking again elsewhere as long as
-    /// nobody has joined it.
+    /// Opens a stream by sending its first message.
+    ///
+    /// Until the caller joins the returned stream, it can safely drop the stream and retry on
+    /// another node.
     ///
     /// # Errors
-    /// A refusal when nobody serves the group at present or too many streams are open.
+    /// Returns a refusal if the group currently has no serving leader or too many streams are open.
     async fn open(&self, first: ForwardUp) -> Result<Opened, Refusal>;
 }
 
-/// The client's side of a stream. It ends after a `Stop`; an end without one means that the client has gone.
+/// The messages that a client sends on a stream.
+///
+/// The stream ends after a `Stop`. If it ends without one, the client has disconnected.
 pub trait ClientSide: Stream<Item = StreamUp> + Send {
-    /// If it is dropped now, before its end: whether the client was cut off by us.
+    /// Returns true if dropping the stream now, before it ends, counts as a server-side disconnect.
     fn our_fault(&self) -> bool {
         false
     }
 }
 
-/// A queue of what a client sends: its end without a `Stop` is the client's.
+/// A mailbox of client messages. If it closes without a `Stop`, the client caused the disconnect.
 impl ClientSide for mailbox::Receiver<StreamUp> {}
 
-/// What a client sends, pulled by the owner of its stream as that has room.
+/// Messages from a client. The leader pulls them as it has capacity, which provides backpressure.
 pub type Ups = Pin<Box<dyn ClientSide>>;
 
-/// What a client gets, pulled by its edge as the client reads. An end without `Failed`: the path broke.
-/// Dropping it ends the stream at its owner.
+/// Messages to a client. The edge pulls them as the client reads.
+///
+/// If the stream ends without `Failed`, the route to the leader broke. Dropping it closes the
+/// stream on the leader.
 pub type Downs = Pin<Box<dyn Stream<Item = StreamDown> + Send>>;
 
-/// A stream that its owner has opened and that carries nothing yet. Dropping it gives it up.
+/// A stream that the leader has opened but that carries no messages yet. Dropping it cancels the
+/// stream.
 pub struct Opened {
     join: Box<dyn FnOnce(Ups) -> Downs + Send>,
 }
 
 impl Opened {
-    /// A stream that `join` sets going.
+    /// Creates an opened stream that calls `join` to start exchanging messages.
     pub fn new(join: impl FnOnce(Ups) -> Downs + Send + 'static) -> Self {
         Self {
             join: Box::new(join),
         }
     }
 
-    /// Joins both directions: whoever pulls what comes down also moves what goes up, in one task.
+    /// Attaches the client's requests and returns the responses. Polling the responses also drives
+    /// the requests, so both directions run in one task.
     pub fn join(self, ups: Ups) -> Downs {
         (self.join)(ups)
     }
@@ -80,31 +92,32 @@ impl fmt::Debug for Opened {
     }
 }
 
-/// A message of a client's stream on its way up.
+/// A stream message traveling from a client to the leader.
 #[derive(Debug)]
 pub enum StreamUp {
-    /// What the client sent.
+    /// A message that the client sent.
     Message(Box<forward_up::Request>),
-    /// What the client sent, as a part of a trace.
+    /// A message that the client sent, with its trace context.
     Traced(Box<TracedUp>),
-    /// The client is gone, or the edge is.
+    /// The client has disconnected, or the edge is shutting down.
     Stop {
-        /// The edge goes away: the client's lease gets the longer grace.
+        /// True if the edge is shutting down, in which case the client's lease gets the longer
+        /// grace period.
         our_fault: bool,
     },
 }
 
-/// A message that is traced on its way up.
+/// A client message with its trace context.
 #[derive(Debug)]
 pub struct TracedUp {
-    /// The trace and the span at the edge.
+    /// The trace ID and the edge's span.
     pub trace: Trace,
-    /// The message.
+    /// The client's message.
     pub message: forward_up::Request,
 }
 
 impl StreamUp {
-    /// What came over the hop between nodes; `None` where it holds nothing.
+    /// Converts a frame forwarded by another node. Returns `None` if the frame contains no request.
     pub fn of(up: ForwardUp) -> Option<Self> {
         let message = up.request?;
         Some(match Trace::read(&up.traceparent) {
@@ -113,7 +126,8 @@ impl StreamUp {
         })
     }
 
-    /// What goes over the hop between nodes; `None` for a stop, which goes another way.
+    /// Converts this message into a frame for another node. Returns `None` for `Stop`, which is
+    /// signaled separately.
     pub fn into_forward(self) -> Option<ForwardUp> {
         let (message, traceparent) = match self {
             Self::Message(message) => (*message, String::new()),
@@ -127,7 +141,7 @@ impl StreamUp {
         })
     }
 
-    /// Bytes that it holds while it waits, nearly.
+    /// Returns the approximate memory, in bytes, that this message uses while queued.
     pub fn weight(&self) -> usize {
         let message = match self {
             Self::Message(message) => &**message,
@@ -150,22 +164,24 @@ impl StreamUp {
     }
 }
 
-/// A message of a client's stream on its way down.
+/// A stream message traveling from the leader to a client.
 ///
-/// Boxed, as on the way up: an idle queue between nodes keeps room for 32 messages.
+/// The variants are boxed, like those of `StreamRequest`, because even an idle queue between nodes
+/// allocates space for 32 messages.
 #[derive(Debug)]
 pub enum StreamDown {
-    /// What the client gets.
+    /// A message to deliver to the client.
     Message(Box<forward_down::Response>),
-    /// The stream failed; nothing follows.
+    /// The stream failed. No further messages follow.
     Failed(Box<Refusal>),
 }
 
-/// Bytes that a message takes beside its texts: ids, times, names. An estimate from above for most.
+/// Estimated size of a message excluding its text: IDs, timestamps and names. An upper bound for
+/// most messages.
 const ENVELOPE_BYTES: usize = 256;
 
 impl StreamDown {
-    /// Bytes that it holds while it waits, nearly.
+    /// Returns the approximate memory, in bytes, that this message uses while queued.
     pub fn weight(&self) -> usize {
         let Self::Message(message) = self else {
             return ENVELOPE_BYTES;
@@ -206,55 +222,58 @@ fn text_bytes(item: &Item) -> usize {
     }
 }
 
-/// What an edge tells its clients about the cluster.
+/// Information about the cluster that an edge reports to its clients.
 pub trait Cluster: Send + Sync + 'static {
-    /// Where else clients can connect: nodes of other sites first.
+    /// Returns the other endpoints that clients can connect to, with nodes at other sites first.
     fn endpoints(&self) -> Vec<Endpoint>;
-    /// The edge's own site.
+    /// Returns the name of this edge's site.
     fn site(&self) -> String;
-    /// The edge's own node name.
+    /// Returns the name of this edge's node.
     fn node_name(&self) -> String;
-    /// Whether the node is going away, or to be empty for a while: it takes no streams.
+    /// Returns true if the node is shutting down or temporarily drained, and so accepts no new
+    /// streams.
     fn draining(&self) -> bool;
 }
 
-/// What the operator's services ask of the node.
+/// Cluster-wide administrative operations that the node provides to the admin API.
 #[async_trait::async_trait]
 pub trait Operator: Send + Sync + 'static {
-    /// The whole cluster as this node sees it, asking every member that it can reach.
+    /// Returns the cluster's status as seen from this node, querying every reachable member.
     async fn status(&self) -> GetStatusResponse;
-    /// Begins the proof of a cell's replicas, or says how far it is.
+    /// Starts verifying a cell's replicas, or reports the progress of a running verification.
     ///
     /// # Errors
-    /// When there is no such cell.
+    /// Returns a refusal if the cell does not exist.
     async fn verify_cell(&self, request: VerifyCellRequest) -> Result<VerifyCellResponse, Refusal>;
-    /// Withdraws a site for a while.
+    /// Starts a drill that temporarily isolates a site.
     ///
     /// # Errors
-    /// A refusal while the cluster could not bear it, or of the own site.
+    /// Returns a refusal if the cluster could not tolerate losing the site, or if it is this node's
+    /// own site.
     async fn withdraw_site(
         &self,
         request: WithdrawSiteRequest,
     ) -> Result<WithdrawSiteResponse, Refusal>;
-    /// Lets a site that is withdrawn come back before its time.
+    /// Ends a drill early, reconnecting the isolated site.
     ///
     /// # Errors
-    /// When there is no such site.
+    /// Returns a refusal if the site does not exist.
     async fn end_drill(&self, request: EndDrillRequest) -> Result<EndDrillResponse, Refusal>;
-    /// Passes over an entry that stops every replica of a cell.
+    /// Skips a log entry that halts every replica of a cell.
     ///
     /// # Errors
-    /// A refusal that says why the entry may not be passed over, or that nobody could write it.
+    /// Returns a refusal if the entry must not be skipped or no node could commit the skip marker.
     async fn skip_entry(&self, request: SkipEntryRequest) -> Result<SkipEntryResponse, Refusal>;
 }
 
-/// What an operator may do with one node: look at its log and its configuration, and change them.
+/// Administrative operations on a single node: inspecting and changing its log and configuration.
 #[async_trait::async_trait]
 pub trait Hands: Send + Sync + 'static {
-    /// Does it at the node of this name, at the node that is asked for an empty one. What is done twice
-    /// harms nobody. Bounded: another node is waited for no longer than a call may take.
+    /// Executes `request` on the named node, or on this node if `node` is empty.
+    ///
+    /// Requests are idempotent. Waiting for another node is bounded by the call timeout.
     ///
     /// # Errors
-    /// `NODE_NOT_FOUND`, `NODE_UNREACHABLE`, or the node's own refusal.
+    /// Returns `NODE_NOT_FOUND`, `NODE_UNREACHABLE`, or the target node's own refusal.
     async fn act(&self, node: &str, request: forward_call::Request) -> CallAnswer;
 }

@@ -1,181 +1,185 @@
-//! One replicated group as its users see it: propose, read, follow.
-//! Promise: `NotLeader`, `Busy` and `TooLarge` mean that nothing was appended; everything after an append
-//! that did not end in a reply is `OutcomeUnknown`.
-//! Not here: consensus (`raft`).
+//! The interface to a replicated group: proposals, linearizable reads and leadership changes.
+//!
+//! The errors `NotLeader`, `Busy` and `TooLarge` guarantee that nothing was appended. Any failure
+//! after the append is reported as `OutcomeUnknown`. The `raft` crate implements this interface.
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
-/// An entry that was committed and applied.
+/// The result of a proposal that was committed and applied.
 #[derive(Debug)]
 pub struct Committed<R> {
-    /// Its log index.
+    /// The log index of the entry.
     pub index: u64,
-    /// What the machine answered.
+    /// The state machine's reply.
     pub reply: R,
 }
 
-/// Who leads a group, as far as this node knows.
+/// This node's view of a group's leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The Raft term.
     pub term: u64,
-    /// The leader's node id, if one is known.
+    /// The leader's node ID, if known.
     pub leader: Option<u64>,
-    /// Whether this node is that leader, confirmed by a quorum in this term.
+    /// Whether this node is the leader and a quorum has confirmed it in this term.
     pub is_self: bool,
 }
 
-/// Why a proposal has no reply.
+/// An error proposing an entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Certainly not appended: this node does not lead in that term.
-    #[error("this node does not lead the group")]
+    /// This node is not the leader in the given term. The entry was not appended.
+    #[error("this node is not the group's leader")]
     NotLeader {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
-    /// Certainly not appended: too many proposals are under way.
-    #[error("too many proposals are under way")]
+    /// Too many proposals are in flight. The entry was not appended.
+    #[error("too many proposals are in flight")]
     Busy,
-    /// Certainly not appended: the disks of a quorum are full, and what was appended before waits for room.
+    /// Full disks prevent a quorum from storing earlier entries. This entry was not appended.
     #[error("the disks are full")]
     NoRoom,
-    /// Certainly not appended, now or later: no log takes an entry of this size.
-    #[error("an entry of {bytes} bytes is above the limit of {limit}")]
+    /// The entry exceeds the size limit. It was not appended, and a retry will also fail.
+    #[error("the entry size of {bytes} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// Its size in bytes.
+        /// The size of the entry in bytes.
         bytes: u64,
-        /// The largest entry, in bytes.
+        /// The maximum entry size in bytes.
         limit: u64,
     },
-    /// It was appended, or may have been; it may still commit.
+    /// The entry may have been appended and may still commit.
     #[error("the outcome is unknown")]
     OutcomeUnknown,
-    /// The replica has stopped and appends nothing.
+    /// The replica has stopped and accepts no proposals.
     #[error("the replica has stopped: {reason}")]
     Stopped {
-        /// Why it stopped.
+        /// Why the replica stopped.
         reason: String,
     },
 }
 
-/// Why a linearizable read could not be answered.
+/// An error performing a linearizable read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// This node does not lead the group.
-    #[error("this node does not lead the group")]
+    /// This node is not the group's leader.
+    #[error("this node is not the group's leader")]
     NotLeader {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
     /// The leader could not reach a quorum in time.
-    #[error("no quorum answered")]
+    #[error("the leader could not reach a quorum")]
     QuorumLost,
     /// The replica has stopped.
     #[error("the replica has stopped: {reason}")]
     Stopped {
-        /// Why it stopped.
+        /// Why the replica stopped.
         reason: String,
     },
 }
 
-/// Why leadership was not handed over.
+/// An error transferring leadership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandOverError {
-    /// There is nothing to hand over.
-    #[error("this node does not lead the group")]
+    /// This node is not the group's leader.
+    #[error("this node is not the group's leader")]
     NotLeader {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
-    /// There is nobody to hand over to.
-    #[error("no other voter has answered lately")]
+    /// No voter is able to take over leadership.
+    #[error("no other voter has responded recently")]
     NoHeir,
     /// The replica has stopped.
     #[error("the replica has stopped: {reason}")]
     Stopped {
-        /// Why it stopped.
+        /// Why the replica stopped.
         reason: String,
     },
 }
 
-/// How far one follower is, as the leader sees it.
+/// A follower's replication progress, as seen by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowerStatus {
-    /// Its node id.
+    /// The follower's node ID.
     pub node: u64,
-    /// The highest log index known to be on it.
+    /// The highest log index known to be replicated to the follower.
     pub matched: u64,
-    /// Milliseconds since it last answered and its disk kept up, if it ever answered.
+    /// Milliseconds since the follower last responded without a stalled disk, or `None` if it has
+    /// never responded.
     pub last_ack_ms: Option<u64>,
 }
 
-/// A replica's own account of its group.
+/// The status of a group, as seen by one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupStatus {
     /// The Raft term.
     pub term: u64,
-    /// The leader's node id, if known.
+    /// The leader's node ID, if known.
     pub leader: Option<u64>,
     /// The highest index known to be committed.
     pub committed: u64,
-    /// The highest index applied here.
+    /// The highest index that this replica has applied.
     pub applied: u64,
-    /// The highest index in the log here.
+    /// The highest index in this replica's log.
     pub last_log: u64,
-    /// The index of the last snapshot, 0 for none.
+    /// The last index covered by the latest snapshot, or 0 if there is no snapshot.
     pub snapshot: u64,
-    /// Node ids of the voters.
+    /// The node IDs of the voters.
     pub voters: Vec<u64>,
-    /// A change of the voters is half done: majorities of the old and of the new ones are needed until it is asked for again.
+    /// Whether the group is in joint consensus. Majorities of both the old and new voters are
+    /// required until the membership change is retried and completes.
     pub is_joint: bool,
-    /// The old and the new voters while such a change is half done; else all voters, as one set.
+    /// The old and new voter sets during joint consensus, otherwise a single set of all voters.
     pub voter_sets: Vec<Vec<u64>>,
-    /// Node ids of the learners.
+    /// The node IDs of the learners.
     pub learners: Vec<u64>,
-    /// On the leader: how far each other member is.
+    /// The replication progress of every other member. Empty unless this replica is the leader.
     pub followers: Vec<FollowerStatus>,
-    /// On the leader: whether a quorum answered within the leader's lease.
+    /// Whether this replica is the leader and a quorum responded within the leader lease.
     pub quorum_ok: bool,
 }
 
-/// A replicated group.
+/// A replicated group whose state machine replies with `R`.
 #[async_trait::async_trait]
 pub trait Group<R>: Send + Sync + 'static {
-    /// Proposes an entry in `term` and waits until it is applied here.
+    /// Proposes an entry in `term` and waits until this replica has applied it.
     ///
     /// # Errors
-    /// See [`ProposeError`]; only `OutcomeUnknown` leaves open whether the entry commits.
+    /// See [`ProposeError`]. The entry can still commit only after `OutcomeUnknown`.
     async fn propose(&self, term: u64, payload: Bytes) -> Result<Committed<R>, ProposeError>;
 
-    /// Waits until this replica has applied everything acknowledged before the call (ReadIndex)
+    /// Waits until this replica has applied every write acknowledged before the call (ReadIndex),
     /// and returns the applied index.
     ///
     /// # Errors
     /// See [`ReadError`].
     async fn linearize(&self) -> Result<u64, ReadError>;
 
-    /// Follows who leads.
+    /// Subscribes to leadership changes.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// Follows the applied index.
+    /// Subscribes to changes of the applied index.
     fn applied(&self) -> watch::Receiver<u64>;
 
-    /// The chain of the log here at an index; `None` where the entry was purged or is not written.
+    /// Returns the local log's hash chain value at `index`, or `None` if that entry was purged or
+    /// is not yet written.
     fn chain(&self, index: u64) -> Option<[u8; 16]>;
 
-    /// The replica's own account.
+    /// Returns the group's status as seen by this replica.
     fn status(&self) -> GroupStatus;
 
-    /// Whether this node leads and a quorum confirms it, as `status` says too, for whoever asks again and again.
+    /// Returns true if this node is the leader and a quorum confirms it. Equivalent to
+    /// `status().quorum_ok`, but intended for frequent polling.
     fn has_quorum(&self) -> bool {
         self.status().quorum_ok
     }
 
-    /// Hands leadership to the voter that is furthest; returns once it was asked.
+    /// Starts a leadership transfer to the most up-to-date voter. Does not wait for it to complete.
     ///
     /// # Errors
-    /// See [`HandOverError`].
+    /// See [`TransferLeadershipError`].
     async fn transfer_leadership(&self) -> Result<(), HandOverError>;
 }

@@ -1,15 +1,17 @@
-//! Services of the company that deploys, which are asked and may stay silent.
-//! Promise: nobody waits for one longer than its deadline.
-//! Not here: the way to them (`node`), what their answers do (`api::owner`).
+//! Hooks: calls to external services run by the deploying company.
+//!
+//! A hook may fail to respond, so every call is bounded by a deadline. The node implements the
+//! transport, and the leader handlers in `api` act on the responses.
 
 use pb::hook::v1::{DecideRequest, DecideResponse};
 
-/// Says where new conversations go.
+/// An external service that decides how new conversations are routed.
 #[async_trait::async_trait]
 pub trait IntakeHook: Send + Sync + 'static {
-    /// What it answers in time; `None` where it does not.
+    /// Requests a routing decision. Returns `None` if the hook does not respond before the
+    /// deadline.
     async fn decide(&self, asked: DecideRequest) -> Option<DecideResponse>;
 
-    /// Notes that an answer could not be used, and why.
+    /// Records that a response from the hook was unusable, and the reason.
     fn reject(&self, why: &str);
 }

@@ -1,6 +1,12 @@
-//! The traits that the outside plugs into.
-//! Promise: actors, router and API know these and never Raft, a log or a socket.
-//! Not here: any implementation (`raft`, `node`).
+//! Traits that separate application logic from consensus, storage and networking.
+//!
+//! The actors, the router and the API depend only on these traits, never on Raft, a log or a
+//! socket. The `raft` crate and the node's own crates provide the implementations.
+//!
+//! - `StateMachine` applies committed entries, and `Group` proposes them.
+//! - `LeaderClient` forwards client calls and streams to a group's leader.
+//! - `Archive` reads archived conversations, and `IntakeHook` calls an external routing service.
+//! - `ClusterInfo`, `ClusterAdmin` and `NodeAdmin` expose topology and administration.
 
 mod archive;
 mod door;

@@ -1,12 +1,13 @@
-//! A replicated state machine as the log sees it.
-//! Promise: `apply` is total and gets each committed entry once, in log order.
-//! Not here: what the entries mean (`domain`), how they are agreed on (`raft`).
+//! The interface between the Raft log and a replicated state machine.
+//!
+//! `apply` receives each committed entry exactly once, in log order, and must handle every input.
+//! The state machines are in `acd` and `topology`, and consensus is in `raft`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Where an entry stands in its group's log.
+/// The position of an entry in its group's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The log index.
@@ -15,93 +16,101 @@ pub struct Position {
     pub term: u64,
 }
 
-/// The chain over the records of a group's log: equal as long as logs are.
+/// The hash chain over a group's log. Two logs have the same value at an index if they are
+/// identical up to that index.
 pub trait LogChain: Send + Sync + 'static {
-    /// Its value at an index; `None` where the entry was purged or is not yet written here.
+    /// Returns the chain value at `index`, or `None` if that entry was purged or is not yet written
+    /// locally.
     fn chain(&self, index: u64) -> Option<[u8; 16]>;
 }
 
-/// What ends a halt.
+/// The operator action needed to recover a halted replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cure {
-    /// Passing the entry over, on every replica.
+    /// Skip the offending entry on every replica.
     Skip,
-    /// A newer program over the same data.
+    /// Upgrade to a newer version, keeping the same data.
     Upgrade,
-    /// A new node in this one's place: the data is not the group's.
+    /// Replace the node, because its data has diverged from the group's.
     Replace,
 }
 
 impl Cure {
-    /// What an operator does where it takes a new node.
-    pub const HOW_TO_REPLACE: &str = "Stop this node, keep its data directory aside and start nothing on it. Have a new \
-        one join under another name with an empty directory: `antiphon join HOST:PORT --config NEWFILE --site SITE \
-        --node NEWNAME --data NEWDIR`, HOST:PORT being the peer address of a healthy node. Then `antiphon node replace \
-        NAME --with NEWNAME` gives it the votes of this one";
+    /// Instructions for the operator on how to replace a node.
+    pub const HOW_TO_REPLACE: &str = "Stop this node and keep its data directory, but do not start a node from it. Join a new \
+     node with a different name and an empty directory: `antiphon join HOST:PORT --config NEWFILE \
+     --site SITE --node NEWNAME --data NEWDIR`, where HOST:PORT is the peer address of a healthy \
+     node. Then run `antiphon node replace NAME --with NEWNAME` to transfer this node's votes to \
+     it";
 }
 
-/// Why a replica applies nothing any more.
+/// Describes why a replica has stopped applying entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Halt {
-    /// The entry at which it stopped.
+    /// The index of the entry at which the replica halted.
     pub index: u64,
-    /// A sentence for the operator.
+    /// An explanation for the operator.
     pub reason: Arc<str>,
-    /// What ends it.
+    /// The action needed to recover the replica.
     pub cure: Cure,
 }
 
-/// What a machine unwinds with, as `std::panic::panic_any` does, when it must not go on. Any other
-/// panic is a defect at the entry, which can be skipped.
+/// A panic payload that a state machine passes to `std::panic::panic_any` when it cannot safely
+/// continue.
+///
+/// Any other panic is treated as a bug triggered by the current entry, which an operator can skip.
 #[derive(Debug)]
 pub struct MustStop {
-    /// A sentence for the operator, which says what to do.
+    /// An explanation for the operator, including what to do next.
     pub reason: String,
-    /// What ends it.
+    /// The action needed to recover the replica.
     pub cure: Cure,
 }
 
-/// A state machine of one group.
+/// The replicated state machine of one group.
 pub trait Machine: Send + 'static {
-    /// What the proposer of an entry gets back after it was applied.
+    /// The value returned to the proposer after an entry is applied.
     type Reply: Send + Sync + std::fmt::Debug + 'static;
 
-    /// Hands over the chain of the log that is applied, once, before anything else.
+    /// Gives the state machine access to its log's hash chain. Called once, before any other
+    /// method.
     fn follow(&mut self, _log: Arc<dyn LogChain>) {}
 
-    /// Applies one committed entry. Total: a refusal is a reply.
+    /// Applies one committed entry. This cannot fail: a refusal is returned as an ordinary reply.
     fn apply(&mut self, at: Position, payload: &[u8]) -> Self::Reply;
 
-    /// Tells of a committed entry that is passed over, so that it is not proposed again. It may be told
-    /// twice.
+    /// Reports that a committed entry is being skipped, so that it is not proposed again. May be
+    /// called more than once for the same entry.
     fn passed_over(&mut self, _at: Position, _payload: &[u8]) {}
 
-    /// Ends a batch of applied entries: publishes what was gathered since the last call.
+    /// Ends a batch of applied entries and publishes the output accumulated since the previous
+    /// call.
     fn flush(&mut self);
 
-    /// A frozen view of the state, cheap to take; it is encoded off the apply path.
+    /// Returns a point-in-time view of the state. This must be cheap; the view is serialized off
+    /// the apply path.
     fn freeze(&mut self) -> Box<dyn Frozen>;
 
-    /// Forgets everything: the state is that of a machine which has applied nothing.
+    /// Resets the state machine to its initial state, as if no entry had been applied.
     fn reset(&mut self);
 
-    /// Replaces the state by the one that a snapshot holds.
+    /// Replaces the state with the contents of a snapshot.
     ///
     /// # Errors
-    /// When the chunks are not a snapshot that this version can read.
+    /// Fails if the chunks are not a snapshot that this version can read.
     fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError>;
 }
 
-/// A frozen state, encoded chunk by chunk in a fixed order.
+/// A point-in-time view of a state machine, serialized chunk by chunk in a deterministic order.
 pub trait Frozen: Send {
-    /// The next chunk of at most 1 MiB, or `None` at the end.
+    /// Returns the next chunk of at most 1 MiB, or `None` after the last one.
     fn next_chunk(&mut self) -> Option<Vec<u8>>;
 }
 
-/// Why a snapshot could not be loaded.
+/// An error restoring a state machine from a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[error("the snapshot cannot be read: {reason}")]
 pub struct RestoreError {
-    /// What did not fit.
+    /// A description of what is wrong with the snapshot.
     pub reason: String,
 }

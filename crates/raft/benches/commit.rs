@@ -1,6 +1,8 @@
-//! Durable entries per second of one group: three nodes in one process over loopback TCP, real
-//! files, 300-byte commands, some proposals under way at a time.
-//! Run: `cargo bench -p raft --bench commit -- DIR` (default `/tmp`).
+//! Measures the commit throughput and latency of one group.
+//!
+//! Three nodes run in one process over loopback TCP, with real files and 300-byte commands, at
+//! several levels of concurrency. Run it with `cargo bench -p raft --bench commit -- DIR` (default
+//! `/tmp`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
-/// How long each load runs.
+/// How long each concurrency level runs.
 const RUN: Duration = Duration::from_secs(8);
 
 struct Counter(u64);
@@ -173,7 +175,7 @@ async fn load(group: &GroupHandle<Counter>, term: u64, in_flight: usize) {
             times
         })
     });
-    let mut histogram = Histogram::<u64>::new(3).expect("three digits are allowed");
+    let mut histogram = Histogram::<u64>::new(3).expect("three significant digits is a valid precision");
     let mut all = futures::stream::iter(workers).buffer_unordered(in_flight);
     while let Some(Ok(times)) = all.next().await {
         for time in times {
@@ -193,7 +195,7 @@ async fn load(group: &GroupHandle<Counter>, term: u64, in_flight: usize) {
 fn main() -> anyhow_free::Result<()> {
     let dir = std::env::args().nth(1).filter(|arg| !arg.starts_with('-'));
     let dir = tempfile::tempdir_in(dir.unwrap_or_else(|| "/tmp".to_owned()))?;
-    // Three nodes share one machine here: each gets one thread a lane.
+    // The three nodes share one machine, so each gets one thread per executor.
     let threads = Threads {
         raft: 1,
         edge: 1,

@@ -1,6 +1,8 @@
-//! Three nodes in one process: elections, losses, catching up, outcomes of proposals.
-//! Promise: every wait is bounded, in tokio's time, which stands still while anything can run.
-//! Not here: one stream (`transport_test`).
+//! Tests of a three-node group in one process: elections, node failures, catch-up and proposal
+//! outcomes.
+//!
+//! Every wait is bounded in paused Tokio time, which advances only when all tasks are idle. Tests
+//! of individual streams are in `transport_test`.
 
 use std::time::Duration;
 
@@ -36,7 +38,7 @@ async fn three_nodes_form_a_group_and_apply_the_same_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn how_far_a_replica_is_can_be_asked_without_its_whole_account_and_is_the_same() {
+async fn replica_progress_matches_group_status() {
     let cluster = Cluster::of_three().await;
     let last = cluster.commit(b"one").await;
     for id in 1..=3 {
@@ -52,7 +54,7 @@ async fn how_far_a_replica_is_can_be_asked_without_its_whole_account_and_is_the_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_is_initialised_once() {
+async fn group_cannot_be_initialized_twice() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let again = cluster.nodes[&2]
@@ -63,7 +65,7 @@ async fn a_group_is_initialised_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_leader_is_killed_another_leads_and_nothing_acknowledged_is_lost() {
+async fn failover_preserves_acknowledged_entries() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     cluster.commit(b"two").await;
@@ -79,7 +81,7 @@ async fn when_the_leader_is_killed_another_leads_and_nothing_acknowledged_is_los
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_in_line_leads_before_an_election_time_out_would_have_ended() {
+async fn highest_priority_voter_is_elected_before_the_election_timeout() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     for _ in 0..3 {
@@ -100,7 +102,7 @@ async fn the_next_in_line_leads_before_an_election_time_out_would_have_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_without_which_a_candidate_cannot_win_stands_at_once_if_it_has_more() {
+async fn required_voter_with_longer_log_campaigns_immediately() {
     let mut cluster = Cluster::of_three().await;
     let last = cluster.commit(b"one").await;
     for id in 1..=3 {
@@ -111,7 +113,7 @@ async fn a_voter_without_which_a_candidate_cannot_win_stands_at_once_if_it_has_m
     cluster.kill(lost).await;
     let (first, second) = (lost % 3 + 1, (lost + 1) % 3 + 1);
     let asking = async {
-        // Until the turn of the first in line would have come.
+        // Keep sending pre-votes until the highest-priority voter would have campaigned.
         for _ in 0..200 {
             cluster.ask_without_log(second, first, term + 1).await;
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -145,7 +147,7 @@ async fn a_restarted_node_catches_up_from_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_nodes_lose_power_and_serve_what_they_acknowledged() {
+async fn acknowledged_entries_survive_power_loss_on_all_nodes() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     cluster.commit(b"two").await;
@@ -197,7 +199,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_has_logged_enough_takes_a_snapshot_by_itself() {
+async fn snapshot_is_taken_automatically_when_the_log_grows() {
     let options = GroupOptions {
         snapshot_log_bytes: 256,
         ..GroupOptions::default()
@@ -218,7 +220,7 @@ async fn a_group_that_has_logged_enough_takes_a_snapshot_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_refuses_and_names_the_leader() {
+async fn follower_rejects_requests_and_reports_the_leader() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -258,7 +260,7 @@ async fn a_proposal_of_an_earlier_term_is_not_appended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_appended_proposal_without_a_quorum_is_of_unknown_outcome_and_holds_its_place() {
+async fn proposal_without_quorum_keeps_its_permit_and_has_unknown_outcome() {
     let options = GroupOptions {
         proposals_max: 1,
         ..GroupOptions::default()
@@ -284,7 +286,7 @@ async fn an_appended_proposal_without_a_quorum_is_of_unknown_outcome_and_holds_i
     };
     tokio::time::timeout(PATIENCE, appended)
         .await
-        .expect("it is not appended");
+        .expect("the proposal was not appended");
     let second = group.propose(term, Bytes::from_static(b"three")).await;
     assert_eq!(second.unwrap_err(), ProposeError::Busy);
     group.shutdown().await;
@@ -297,7 +299,7 @@ async fn an_appended_proposal_without_a_quorum_is_of_unknown_outcome_and_holds_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_is_handed_to_another_voter() {
+async fn leadership_transfers_to_another_voter() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, _) = cluster.leader().await;
@@ -309,7 +311,7 @@ async fn leadership_is_handed_to_another_voter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_is_handed_to_the_voter_that_was_named() {
+async fn leadership_transfers_to_the_requested_voter() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     for _ in 0..2 {
@@ -326,7 +328,7 @@ async fn leadership_is_handed_to_the_voter_that_was_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn voters_that_keep_up_are_heirs_however_much_is_under_way() {
+async fn responsive_voters_are_transfer_targets_despite_a_backlog() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -352,11 +354,11 @@ async fn voters_that_keep_up_are_heirs_however_much_is_under_way() {
 
     delay(others[0], PATIENCE);
     cluster.commit(b"three").await;
-    assert_eq!(group.heirs().await, others[1..], "the other one is late");
+    assert_eq!(group.heirs().await, others[1..], "the voter with the slow disk should be excluded");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_voters_are_gone_says_that_it_has_no_heir() {
+async fn transfer_fails_when_no_voter_is_reachable() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, _) = cluster.leader().await;
@@ -365,7 +367,8 @@ async fn a_leader_whose_voters_are_gone_says_that_it_has_no_heir() {
             cluster.kill(node).await;
         }
     }
-    // Longer than the lease: nobody has answered lately. It leads on as far as it knows.
+    // Wait longer than the lease, so that no voter has responded recently. The node still considers
+    // itself the leader.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let refused = cluster.nodes[&leader].group.transfer_leadership().await;
     assert_eq!(refused, Err(HandOverError::NoHeir));
@@ -393,7 +396,7 @@ async fn a_learner_catches_up_and_becomes_a_voter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_panics_halts_its_replica_but_not_its_log() {
+async fn state_machine_panic_halts_the_replica_but_not_its_log() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -405,13 +408,13 @@ async fn a_machine_that_panics_halts_its_replica_but_not_its_log() {
         let waiting = halted.wait_for(Option::is_some);
         let said = tokio::time::timeout(PATIENCE, waiting)
             .await
-            .expect("it goes on")
+            .expect("the replica did not halt")
             .unwrap();
         let reason = said.as_ref().unwrap().reason.clone();
         assert!(reason.contains("panicked in apply at "), "{reason}");
         assert!(
             !reason.contains("poisoned"),
-            "what it said is kept: {reason}"
+            "the halt reason leaks the panic message: {reason}"
         );
     }
     let refused = group.propose(term, Bytes::from_static(b"two")).await;
@@ -422,7 +425,7 @@ async fn a_machine_that_panics_halts_its_replica_but_not_its_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_node_has_recovered_only_with_all_that_it_had_before() {
+async fn recovery_completes_only_after_all_committed_entries_are_applied() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let last = cluster.commit(b"two").await;
@@ -433,7 +436,7 @@ async fn a_restarted_node_has_recovered_only_with_all_that_it_had_before() {
         cluster.kill(id).await;
     }
     cluster.start(1).await;
-    // Alone it cannot know what of its log was committed.
+    // Without a quorum, the node cannot know which of its entries were committed.
     let alone = cluster.nodes[&1]
         .group
         .recovered(Profile::Lan.election_max() * 10);
@@ -444,7 +447,7 @@ async fn a_restarted_node_has_recovered_only_with_all_that_it_had_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_is_too_large_is_refused_and_nothing_is_appended() {
+async fn oversized_command_is_rejected_and_not_appended() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -463,7 +466,7 @@ async fn a_command_that_is_too_large_is_refused_and_nothing_is_appended() {
     assert!(group.propose(term, command(limit)).await.is_ok());
 }
 
-/// Proposes the poison, which stops every replica; its index.
+/// Proposes the poison command, waits until every replica halts, and returns the entry's index.
 async fn poisoned(cluster: &Cluster) -> u64 {
     let (leader, term) = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
@@ -481,7 +484,7 @@ async fn stopped(cluster: &Cluster, id: u64) -> Halt {
     let waiting = halted.wait_for(Option::is_some);
     let said = tokio::time::timeout(PATIENCE, waiting)
         .await
-        .expect("it goes on")
+        .expect("the replica did not halt")
         .unwrap();
     Halt::clone(said.as_ref().unwrap())
 }
@@ -490,19 +493,20 @@ async fn goes_on(cluster: &Cluster, id: u64) {
     let mut halted = cluster.nodes[&id].group.halted();
     let waiting = halted.wait_for(Option::is_none);
     let gone_on = tokio::time::timeout(PATIENCE, waiting).await;
-    gone_on.expect("it stays halted").unwrap();
+    gone_on.expect("the replica did not resume").unwrap();
 }
 
 fn word(index: u64) -> SkipWord {
     SkipWord {
         index,
         by: "ops".to_owned(),
-        reason: "it stops every replica".to_owned(),
+        reason: "the entry halts every replica".to_owned(),
         wall_ms: 1,
     }
 }
 
-/// Says on whoever leads, though all are halted, that an entry is passed over.
+/// Commits a skip marker for `index` through the current leader, even though all replicas are
+/// halted.
 async fn skip(cluster: &Cluster, index: u64) {
     let trying = async {
         loop {
@@ -516,11 +520,11 @@ async fn skip(cluster: &Cluster, index: u64) {
     };
     tokio::time::timeout(PATIENCE, trying)
         .await
-        .expect("nobody takes the word");
+        .expect("no node accepted the skip marker");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_that_stops_every_replica_is_passed_over_and_all_go_on() {
+async fn skipping_a_poison_entry_resumes_all_replicas() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let index = poisoned(&cluster).await;
@@ -536,11 +540,11 @@ async fn an_entry_that_stops_every_replica_is_passed_over_and_all_go_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_passed_entry_stays_passed_over_restarts_and_snapshots() {
+async fn skipped_entry_stays_skipped_after_restarts_and_snapshots() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let index = poisoned(&cluster).await;
-    // One is away when the word is said, and one starts again after it.
+    // One node is down when the skip marker commits, and another restarts afterward.
     cluster.kill(3).await;
     skip(&cluster, index).await;
     goes_on(&cluster, 1).await;
@@ -553,7 +557,7 @@ async fn a_passed_entry_stays_passed_over_restarts_and_snapshots() {
         goes_on(&cluster, id).await;
         assert_eq!(cluster.kept(id), commands(&[b"one", b"two"]));
     }
-    // From a snapshot behind the word, and from the log after it.
+    // Restart from a snapshot that includes the marker, followed by the rest of the log.
     for id in 1..=3 {
         cluster.nodes[&id].group.snapshot().await.unwrap();
     }
@@ -571,14 +575,14 @@ async fn a_passed_entry_stays_passed_over_restarts_and_snapshots() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_whose_state_holds_a_passed_entry_makes_it_anew_or_stops_for_good() {
+async fn replica_that_applied_a_skipped_entry_rebuilds_or_halts_permanently() {
     let cluster = Cluster::of_three().await;
     let first = cluster.commit(b"one").await;
     let second = cluster.commit(b"two").await;
     for id in 1..=3 {
         cluster.applied(id, second).await;
     }
-    // Whoever may say so is not asked here: what counts is what each replica does about it.
+    // This bypasses the check of whether the entry may be skipped, to test how each replica reacts.
     let (odd, others) = (3, [1, 2]);
     cluster.nodes[&odd].group.snapshot().await.unwrap();
     skip(&cluster, first).await;
@@ -591,7 +595,7 @@ async fn a_replica_whose_state_holds_a_passed_entry_makes_it_anew_or_stops_for_g
     let halt = stopped(&cluster, odd).await;
     assert_eq!((halt.index, halt.cure), (first, Cure::Replace));
     assert!(
-        halt.reason.contains("its snapshot holds"),
+        halt.reason.contains("its snapshot includes"),
         "{}",
         halt.reason
     );

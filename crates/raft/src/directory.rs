@@ -1,7 +1,8 @@
-//! Where each node is reached, and which nodes there are.
-//! Promise: an address set here is used by the next connection; a node that is gone is not heard any
-//! more once it is known here; nothing in the log names an address.
-//! Not here: how both are learned (`node`).
+//! The directory of peer addresses and cluster membership.
+//!
+//! A new address takes effect with the next connection. Once the directory records that a node was
+//! removed, its traffic is rejected. Addresses are never stored in the Raft log. The node keeps the
+//! directory up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,32 +10,34 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-/// Node ids, their peer addresses, written `host:port`, and who is a member. Clones share the same
-/// entries.
+/// Maps node IDs to peer addresses (`host:port`) and tracks cluster membership. Clones share the
+/// same data.
 #[derive(Debug, Clone, Default)]
 pub struct Directory {
     entries: Arc<RwLock<BTreeMap<u64, String>>>,
     members: Arc<watch::Sender<Option<Members>>>,
 }
 
-/// The nodes of the cluster as this node last heard. Ids are allotted in order and never again.
+/// The cluster membership as last known to this node. IDs are allocated in increasing order and
+/// never reused.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Those that were not removed.
+    /// The IDs of the nodes that have not been removed.
     pub living: BTreeSet<u64>,
-    /// The newest id that is known to be allotted.
+    /// The highest node ID known to have been allocated.
     pub newest: u64,
 }
 
-/// What a node is to this one.
+/// A peer's membership status, as known to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// A member, or nothing is known of members yet.
+    /// The peer is a member, or the membership is not known yet.
     Member,
-    /// Not known yet: its id is newer than the list. It may bring the list, so it is heard about the
-    /// group that holds it; else a node that was away while others joined could never come back.
+    /// The peer's ID is higher than any in the local member list. It may have a newer list, so its
+    /// calls for the control group are accepted. Otherwise a node that was offline while others
+    /// joined could never catch up.
     Newer,
-    /// Removed, or never a member.
+    /// The peer was removed or was never a member.
     Gone,
 }
 
@@ -51,29 +54,29 @@ impl Members {
 }
 
 impl Directory {
-    /// An empty directory.
+    /// Creates an empty directory.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets where `node` is reached.
+    /// Sets the peer address of `node`.
     pub fn set(&self, node: u64, address: impl Into<String>) {
         self.entries.write().insert(node, address.into());
     }
 
-    /// Forgets `node`.
+    /// Removes the peer address of `node`.
     pub fn remove(&self, node: u64) {
         self.entries.write().remove(&node);
     }
 
-    /// Where `node` is reached, if known.
+    /// Returns the peer address of `node`, if known.
     #[must_use]
     pub fn address(&self, node: u64) -> Option<String> {
         self.entries.read().get(&node).cloned()
     }
 
-    /// Sets who is a member; until then every node of the cluster is heard.
+    /// Sets the cluster membership. Until the first call, every node of the cluster is accepted.
     pub fn set_members(&self, members: Members) {
         self.members.send_if_modified(|known| {
             let news = known.as_ref() != Some(&members);
@@ -82,7 +85,7 @@ impl Directory {
         });
     }
 
-    /// What `node` is to this one.
+    /// Returns the membership status of `node`.
     pub(crate) fn standing(&self, node: u64) -> Standing {
         let members = self.members.borrow();
         members
@@ -90,12 +93,12 @@ impl Directory {
             .map_or(Standing::Member, |members| members.standing(node))
     }
 
-    /// Follows changes of who is a member.
+    /// Subscribes to membership changes.
     pub(crate) fn watch_members(&self) -> watch::Receiver<Option<Members>> {
         self.members.subscribe()
     }
 
-    /// Resolves when `node` is known to be gone.
+    /// Waits until `node` is known to have been removed.
     pub(crate) async fn gone(&self, node: u64) {
         let mut members = self.watch_members();
         let gone = |members: &Option<Members>| {
@@ -113,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_gone_once_a_newer_list_lacks_it_and_newer_than_an_old_list_before() {
+    fn unlisted_node_is_newer_or_removed_depending_on_its_id() {
         let directory = Directory::new();
         assert_eq!(directory.standing(4), Standing::Member, "no list yet");
         let list = |living: &[u64], newest| Members {

@@ -1,50 +1,51 @@
-//! Why a group did not do what it was asked for.
-//! Promise: each says whether it may still happen.
-//! Not here: proposals and reads (`ports`).
+//! Errors from starting a group and changing its membership.
+//!
+//! Each variant indicates whether the operation may still take effect. Proposal and read errors are
+//! in `ports`.
 
 use store::GroupId;
 
-/// Why a group did not start.
+/// An error starting a group.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Log or snapshot could not be read.
-    #[error("{group} does not start: {reason}")]
+    /// The log or the snapshot could not be read.
+    #[error("failed to start {group}: {reason}")]
     Storage {
-        /// The group.
+        /// The group that failed to start.
         group: GroupId,
-        /// What went wrong.
+        /// A description of the storage failure.
         reason: String,
     },
 }
 
-/// Why members did not change.
+/// An error changing a group's membership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The group has members already.
-    #[error("the group was initialised before")]
+    /// The group has already been initialized.
+    #[error("the group is already initialized")]
     AlreadyInitialized,
-    /// This node does not lead.
-    #[error("this node does not lead the group")]
+    /// This node is not the group's leader.
+    #[error("this node is not the group's leader")]
     NotLeader {
-        /// The leader's node id, if known.
+        /// The leader's node ID, if known.
         leader: Option<u64>,
     },
-    /// Another change is under way.
-    #[error("another change of members is under way")]
+    /// Another membership change is in progress.
+    #[error("another membership change is in progress")]
     InProgress,
-    /// The change makes no sense.
-    #[error("the change of members is refused: {reason}")]
+    /// The requested change is invalid.
+    #[error("the membership change was rejected: {reason}")]
     Refused {
-        /// Why.
+        /// Why the change is invalid.
         reason: String,
     },
-    /// It may still happen.
+    /// The change may still take effect.
     #[error("the outcome is unknown")]
     OutcomeUnknown,
     /// The replica has stopped.
     #[error("the replica has stopped: {reason}")]
     Stopped {
-        /// Why.
+        /// Why the replica stopped.
         reason: String,
     },
 }

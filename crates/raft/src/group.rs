@@ -1,7 +1,11 @@
-//! One group on this node: start, members, proposals, reads, status, shutdown.
-//! Promise: what `ports::Group` says. A proposal is fenced by the term in which its caller knows
-//! this node to lead; only an entry that openraft took and did not answer is of unknown outcome.
-//! Not here: frames (`transport`), storage (`log`, `replica`), snapshots and stalls (`upkeep`).
+//! A Raft group running on this node: startup, membership, proposals, reads, status and shutdown.
+//!
+//! This module implements `ports::Group`. Each proposal is fenced by the term in which the caller
+//! believes this node to be the leader. The outcome is unknown only if openraft accepted the entry
+//! and never responded.
+//!
+//! Networking is in `transport`, storage is in `log` and `replica`, and snapshots and stall
+//! recovery are in `maintenance`.
 
 mod handle;
 mod heirs;
@@ -47,21 +51,23 @@ pub use handle::GroupHandle;
 pub use standing::Standing;
 pub use word::SkipWord;
 
-/// The largest command: 1 MiB and its envelope.
+/// Maximum command size: 1 MiB of payload plus its envelope.
 pub(crate) const COMMAND_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
 
-/// What a group may use.
+/// Resource limits for a group.
 #[derive(Debug, Clone)]
 pub struct GroupOptions {
-    /// Proposals under way at a time; one more is `Busy`. Default 4,096: with 1 KiB each, 4 MiB.
+    /// Maximum number of proposals in flight; further ones fail with `Busy`. Defaults to 4,096,
+    /// which is 4 MiB at 1 KiB each.
     pub proposals_max: usize,
-    /// Bytes of log since the last snapshot that make a new one due, if they are also twice the
-    /// last snapshot. Default 256 MiB.
+    /// Bytes logged since the last snapshot that trigger a new one, provided they also exceed twice
+    /// the size of that snapshot. Defaults to 256 MiB.
     pub snapshot_log_bytes: u64,
-    /// Entries kept behind a snapshot for followers that are a little late. Default 10,000.
+    /// Number of entries retained after compaction, so that slightly lagging followers do not need
+    /// a snapshot. Defaults to 10,000.
     pub keep_entries: u64,
-    /// Segments of the node's log that this group may hold back before it must snapshot. Default
-    /// 16, which is 1 GiB.
+    /// Number of segments of the node's shared log that this group may pin before it must take a
+    /// snapshot. Defaults to 16, which is 1 GiB.
     pub segments_max: u64,
 }
 
@@ -76,21 +82,22 @@ impl Default for GroupOptions {
     }
 }
 
-/// What a group is made of.
+/// The identity, storage and options needed to start a group.
 pub struct GroupSpec {
-    /// Its number, the same on every node.
+    /// The group's ID, which is the same on every node.
     pub group: GroupId,
-    /// What people call it, for logs.
+    /// A human-readable name for log messages.
     pub name: Arc<str>,
-    /// The node's log.
+    /// The node's write-ahead log, shared by all groups.
     pub wal: Wal,
-    /// The node's snapshots.
+    /// The node's snapshot store.
     pub snapshots: SnapshotStore,
-    /// Its bounds.
+    /// The group's resource limits.
     pub options: GroupOptions,
 }
 
-/// A group on this node, whatever its machine is: compiled once for all of them.
+/// A group running on this node. The state machine type is erased, so this code is compiled only
+/// once.
 pub struct RunningGroup {
     host: Host,
     group: GroupId,
@@ -105,11 +112,13 @@ pub struct RunningGroup {
 }
 
 impl Host {
-    /// Starts a group from what the disk holds. It takes part in votes at once; wait for
-    /// [`GroupHandle::recovered`] before serving from it.
+    /// Starts a group from its state on disk.
+    ///
+    /// The replica participates in elections immediately. Wait for `wait_for_recovery` on the
+    /// returned handle before serving requests from it.
     ///
     /// # Errors
-    /// When the log or the snapshot cannot be read.
+    /// Fails if the log or the snapshot cannot be read.
     pub async fn start_group<M: Machine>(
         &self,
         spec: GroupSpec,
@@ -120,7 +129,8 @@ impl Host {
         Ok(GroupHandle::new(running))
     }
 
-    /// Boxed, so that openraft is compiled here and not where a machine is known.
+    /// Returns a boxed future, so that openraft is instantiated in this crate instead of in each
+    /// caller.
     fn start_untyped(
         &self,
         spec: GroupSpec,
@@ -128,7 +138,8 @@ impl Host {
     ) -> BoxFuture<'_, Result<Arc<RunningGroup>, StartError>> {
         let group = spec.group;
         let starting = start(self.clone(), spec, machine);
-        // openraft spawns onto the runtime that it is started on: that must be the raft lane's.
+        // openraft spawns its tasks on the runtime that starts it, which must be the `raft`
+        // executor.
         let spawned = self.transport.env.raft.spawn("raft-start", starting);
         Box::pin(async move {
             let started = spawned.await.unwrap_or_else(|end| Err(end.to_string()));
@@ -167,7 +178,7 @@ async fn start(
     let starting = RaftOf::new(identity.node_id, config, peers, log, replica);
     let starting = host.moments.keep(Arc::clone(&shared.rest), starting);
     let raft = starting.await.map_err(|error| error.to_string())?;
-    // It was empty: the replica is started once.
+    // This cannot fail, because a replica is started only once.
     let _ = shared.raft.set(raft.metrics());
     host.transport.serve(
         spec.group.0,
@@ -203,8 +214,8 @@ async fn start(
     }))
 }
 
-/// A log that was purged is nothing without the snapshot behind which it was: openraft would
-/// start from an empty machine.
+/// Verifies that a snapshot covers the purged part of the log. Without one, openraft would start
+/// from an empty state machine.
 async fn check_purged(place: &SnapshotPlace) -> Result<(), String> {
     let Some(purged) = place.log.purged() else {
         return Ok(());
@@ -218,8 +229,7 @@ async fn check_purged(place: &SnapshotPlace) -> Result<(), String> {
         .map(|id| id.index);
     if held < Some(purged.index) {
         return Err(format!(
-            "the log was purged up to {} and there is no snapshot that reaches so far; replace \
-             this node",
+            "the log was purged up to index {} but no snapshot covers that index; replace this node",
             purged.index
         ));
     }
@@ -227,17 +237,20 @@ async fn check_purged(place: &SnapshotPlace) -> Result<(), String> {
 }
 
 impl RunningGroup {
-    /// The group's number.
+    /// Returns the group's ID.
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.group
     }
 
-    /// Gives a new group its first members; done once, on one of them. The caller has made sure
-    /// that the group was not running before this node's log of it was lost.
+    /// Sets the initial members of a new group. Call this once, on one of the members.
+    ///
+    /// The caller must ensure that the group is really new, and not an existing group whose log
+    /// this node has lost.
     ///
     /// # Errors
-    /// [`MemberError::AlreadyInitialized`] when the group has a log here.
+    /// Returns [`MembershipError::AlreadyInitialized`] if this node already has a log for the
+    /// group.
     pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), MemberError> {
         match self.raft.initialize(members).await {
             Ok(()) => Ok(()),
@@ -255,7 +268,7 @@ impl RunningGroup {
         }
     }
 
-    /// Whether the group has members, as far as this node's log knows.
+    /// Returns true if this node's log contains a membership for the group.
     pub async fn is_initialized(&self) -> bool {
         self.raft.is_initialized().await.unwrap_or(false)
     }
@@ -263,32 +276,33 @@ impl RunningGroup {
     /// Adds a learner and waits until it has nearly caught up.
     ///
     /// # Errors
-    /// See [`MemberError`].
+    /// See [`MembershipError`].
     pub async fn add_learner(&self, node: u64, member: Member) -> Result<(), MemberError> {
         let added = self.raft.add_learner(node, member, true).await;
         added.map(drop).map_err(|error| member_error(&error))
     }
 
-    /// Makes `voters`, all of them members already, the voters. Former voters follow on without a vote.
+    /// Replaces the voter set with `voters`, which must already be members. Former voters become
+    /// learners.
     ///
     /// # Errors
-    /// See [`MemberError`].
+    /// See [`MembershipError`].
     pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), MemberError> {
         let changed = self.raft.change_membership(voters, true).await;
         changed.map(drop).map_err(|error| member_error(&error))
     }
 
-    /// Removes learners.
+    /// Removes learners from the group.
     ///
     /// # Errors
-    /// See [`MemberError`].
+    /// See [`MembershipError`].
     pub async fn remove_learners(&self, nodes: BTreeSet<u64>) -> Result<(), MemberError> {
         let removal = ChangeMembers::RemoveNodes(nodes);
         let changed = self.raft.change_membership(removal, false).await;
         changed.map(drop).map_err(|error| member_error(&error))
     }
 
-    /// The members by name, voters and learners.
+    /// Returns all voters and learners, keyed by node ID.
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
         let metrics = self.metrics();
@@ -299,11 +313,11 @@ impl RunningGroup {
             .collect()
     }
 
-    /// Waits until this replica has applied everything that was committed when it started, so
-    /// that a restart does not read backwards.
+    /// Waits until this replica has applied everything that was committed when it started, so that
+    /// reads do not go back in time after a restart.
     ///
     /// # Errors
-    /// When that takes longer than `within`, for instance without a leader.
+    /// Fails if recovery takes longer than `within`, for example because the group has no leader.
     pub async fn recovered(&self, within: Duration) -> Result<(), ReadError> {
         match self.raft.wait_for_recovery(Some(within)).await {
             Ok(_) => Ok(()),
@@ -314,45 +328,48 @@ impl RunningGroup {
         }
     }
 
-    /// The highest index known to be committed.
+    /// Returns the highest index known to be committed.
     #[must_use]
     pub fn committed(&self) -> u64 {
         self.standing().committed
     }
 
-    /// Follows why the replica is halted, if it is: its machine panicked, it serves nothing, its
-    /// log and vote go on.
+    /// Subscribes to the replica's halt status. A replica halts when its state machine panics. It
+    /// then serves no requests, but still replicates the log and votes.
     #[must_use]
     pub fn halted(&self) -> watch::Receiver<Option<Arc<Halt>>> {
         self.shared.halted.subscribe()
     }
 
-    /// What the disk does not give the replica, in the disk's words, for as long as that is so.
+    /// Returns the disk's error message while the replica's reads are failing, otherwise `None`.
     #[must_use]
     pub fn unread(&self) -> Option<Arc<str>> {
         self.shared.unread()
     }
 
-    /// What the replica counts of itself.
+    /// Returns the replica's metrics.
     #[must_use]
     pub fn counted(&self) -> &crate::metrics::Metrics {
         &self.shared.metrics
     }
 
-    /// Whether the replica takes part in a working group, as far as it can tell: a leader that had the answer
-    /// of a quorum, or a follower that heard its leader, within `within`. A leader alone among voters that
-    /// are gone goes on leading; this tells it from one that serves.
+    /// Returns true if the replica was in contact with a working quorum during the last `within`.
+    ///
+    /// A leader needs a response from a quorum, and a follower needs a heartbeat from a leader that
+    /// has one. A leader that loses its quorum does not step down, so this distinguishes it from a
+    /// leader that can serve requests.
     #[must_use]
     pub fn in_touch(&self, within: Duration) -> bool {
         let heard = *self.shared.in_touch.lock();
-        // One that has just been elected was a follower before: what it heard then still counts.
+        // A newly elected leader was just a follower, so its last contact with the old leader still
+        // counts.
         self.with_metrics(is_alone)
             || self.shared.was_acked_within(within)
             || heard.is_some_and(|at| at.elapsed() <= within)
     }
 
-    /// Whether the replica was told within `within` what is committed, and has applied all of that: who was told of something
-    /// before then was told of nothing that it lacks.
+    /// Returns true if the replica learned the commit index during the last `within` and has
+    /// applied all entries up to it. It then reflects every write acknowledged before that period.
     #[must_use]
     pub fn is_current(&self, within: Duration) -> bool {
         let committed =
@@ -360,11 +377,11 @@ impl RunningGroup {
         self.in_touch(within) && *self.shared.applied.borrow() >= committed
     }
 
-    /// Hands leadership to a certain voter.
+    /// Starts a leadership transfer to the voter `to`.
     ///
     /// # Errors
-    /// `NoHeir` when that voter has not answered within an election time-out: to hand over to a silent one costs an
-    /// election.
+    /// Returns `NoTarget` if the voter has not responded within an election timeout, because a
+    /// transfer to an unresponsive voter would force an election.
     pub async fn hand_to(&self, to: u64) -> Result<(), HandOverError> {
         let metrics = self.metrics();
         if metrics.current_leader != Some(self.node) {
@@ -382,19 +399,19 @@ impl RunningGroup {
         })
     }
 
-    /// Takes a snapshot now and purges the log behind it.
+    /// Takes a snapshot immediately and compacts the log.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails if the snapshot cannot be written to disk.
     pub async fn snapshot(&self) -> std::io::Result<()> {
         self.upkeep.snapshot().await
     }
 
-    /// Stops the replica: it answers no peer and appends nothing any more.
+    /// Stops the replica. It no longer responds to peers or appends entries.
     pub async fn shutdown(&self) {
         self.host.transport.forget(self.group.0);
         self.shared.end();
-        // A join error says that the core was gone already.
+        // A join error only means that openraft's core task had already exited.
         let _ = self.raft.shutdown().await;
     }
 
@@ -568,7 +585,7 @@ impl Group<AnyReply> for RunningGroup {
     }
 }
 
-/// Whether this replica is the only voter: it leads, and nobody is there to answer it.
+/// Returns true if this replica is the leader and the only voter, so it needs no acknowledgments.
 fn is_alone(metrics: &RaftMetrics<Types>) -> bool {
     let voters = || metrics.membership_config.membership().voter_ids();
     metrics.state.is_leader() && voters().all(|voter| voter == metrics.id)

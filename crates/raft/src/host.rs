@@ -1,7 +1,7 @@
-//! A node's side of all its groups: identity, peers, the service that peers call.
-//! Promise: every group of the node shares three connections per peer, and one of them at a time
-//! encodes a snapshot.
-//! Not here: one group (`group`), listening (`node`).
+//! State shared by all Raft groups on a node: its identity, peer connections and gRPC service.
+//!
+//! All groups share three connections per peer, and only one group serializes a snapshot at a time.
+//! Individual groups are in `group`. The node owns the listening socket.
 
 use std::sync::Arc;
 
@@ -16,19 +16,19 @@ use crate::log::write_first_vote;
 use crate::ticks::Moments;
 use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 
-/// The groups of one node. Cheap to clone.
+/// Hosts the Raft groups of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Host {
     pub(crate) transport: Transport,
-    /// The right to encode a snapshot.
+    /// A single permit that a group holds while it serializes a snapshot.
     pub(crate) encoding: Arc<Semaphore>,
-    /// When its replicas tick.
+    /// The tick schedule shared by this node's replicas.
     pub(crate) moments: Moments,
     stop: Arc<StopSource>,
 }
 
 impl Host {
-    /// A node without groups yet. Peers are found through `directory`, which may change at any
+    /// Creates a host with no groups. Peer addresses come from `directory`, which may change at any
     /// time.
     #[must_use]
     pub fn new(env: Env, identity: Identity, directory: Directory) -> Self {
@@ -43,8 +43,8 @@ impl Host {
         }
     }
 
-    /// The service to mount on the listener between nodes. The server should be tuned with
-    /// [`crate::tune`].
+    /// Returns the gRPC service to mount on the peer listener. Configure the server with
+    /// [`crate::configure_server`].
     #[must_use]
     pub fn service(&self) -> RaftServiceServer<Inbox> {
         RaftServiceServer::new(Inbox::new(self.transport.clone()))
@@ -52,12 +52,14 @@ impl Host {
             .max_encoding_message_size(RECEIVE_BYTES_MAX)
     }
 
-    /// Makes the log of a group that never ran here hold something, durably: the vote of term 0,
-    /// which is what openraft assumes where no vote is kept. A log with a vote keeps its own.
-    /// From then on an empty log means that a log was lost.
+    /// Durably initializes the log of a group that has never run on this node.
+    ///
+    /// This writes a vote for term 0, which is what openraft assumes when no vote is stored. A log
+    /// that already has a vote or entries is unchanged. Afterward, an empty log indicates data
+    /// loss.
     ///
     /// # Errors
-    /// When the log takes nothing.
+    /// Fails if the vote cannot be written.
     pub async fn found_log(&self, wal: &Wal, group: GroupId) -> Result<(), StartError> {
         let log = wal.group(group);
         if log.vote().is_some() || log.last().is_some() {
@@ -70,7 +72,7 @@ impl Host {
         })
     }
 
-    /// Ends every connection to and from peers. Groups are shut down one by one before.
+    /// Closes all connections to and from peers. Shut down each group before calling this.
     pub fn stop(&self) {
         self.stop.stop();
     }

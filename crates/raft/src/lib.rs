@@ -1,6 +1,14 @@
-//! Raft groups: consensus, its log and its transport. The only crate that names openraft.
-//! Promise: a group behaves as `ports::Group` says; what it acknowledges is durable at a majority.
-//! Not here: what entries mean (`ports::Machine`), where groups are placed (`node`).
+//! Raft consensus for Antiphon's replicated groups. This is the only crate that depends on
+//! openraft.
+//!
+//! Each node creates one `Host`, which owns the peer connections that all of its groups share.
+//! `Host::start_group` starts a replica over the node's write-ahead log and snapshot store, and
+//! returns a `GroupHandle` that implements `ports::Group`. The `Directory` supplies peer addresses,
+//! and a `Profile` sets the timeouts.
+//!
+//! Invariant: an acknowledged entry is durable on a majority of voters. Entry payloads are opaque
+//! here and are interpreted by a `ports::StateMachine`. Other crates decide which nodes host which
+//! groups.
 
 #[cfg(test)]
 mod cluster_test;

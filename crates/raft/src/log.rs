@@ -1,7 +1,8 @@
-//! One group's log and vote, as openraft wants them, over the node's write-ahead log.
-//! Promise: an append returns at once and reports when it is durable, in order; a vote is durable
-//! when its write resolves; the committed mark is appended and never waited for.
-//! Not here: records, segments, syncs (`store`).
+//! Implements openraft's log storage for one group on top of the node's write-ahead log.
+//!
+//! An append returns immediately and reports durability later, in order. A vote is durable when its
+//! write completes. The commit index is written without waiting for a sync. Records, segments and
+//! syncing are in `storage`.
 
 use std::fmt::Debug;
 use std::io;
@@ -23,9 +24,9 @@ use crate::types::{Body, Entry, LogId, Types, Vote};
 use crate::unread::{For, is_of_disk};
 use crate::wire;
 
-/// Bytes of entries in one append to a follower, below its receive limit of 4 MiB.
+/// Maximum bytes of entries in one append to a follower. Must be below the 4 MiB receive limit.
 pub(crate) const APPEND_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Bytes of entries held while a long range is read.
+/// Maximum bytes of entries buffered while reading a long range.
 pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// The log of one group. Clones read and write the same log.
@@ -45,14 +46,14 @@ impl Log {
         Self { group, shared }
     }
 
-    /// The indexes that the log holds: first and one past the last.
+    /// Returns the first index in the log and the index after the last.
     fn held(&self) -> (u64, u64) {
         let first = self.group.purged().map_or(0, |id| id.index + 1);
         let end = self.group.last().map_or(first, |id| id.index + 1);
         (first, end.max(first))
     }
 
-    /// `range`, cut to what the log holds.
+    /// Clamps `range` to the indexes in the log.
     fn clip(&self, range: &impl RangeBounds<u64>) -> (u64, u64) {
         let (first, end) = self.held();
         let from = match range.start_bound() {
@@ -68,20 +69,21 @@ impl Log {
         (from.max(first), to.min(end))
     }
 
-    /// The first entries of `from..to`, at most `bytes_max` of them unless the first is larger.
+    /// Reads a prefix of `from..to` totaling at most `bytes_max` bytes, but always at least one
+    /// entry.
     async fn read_some(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let read = self.group.read(from..to, bytes_max).await;
         let records = read.map_err(io::Error::other)?;
         let first = records.first().map(|record| record.index);
-        // Only a log that was never purged may begin later than asked.
+        // Only a log that was never purged may start after the requested index.
         let begins_later = self.group.purged().is_none() && first > Some(from);
         if first != Some(from) && !begins_later {
-            return Err(io::Error::other(format!("the log lacks entry {from}")));
+            return Err(io::Error::other(format!("log entry {from} is missing")));
         }
         records.into_iter().map(entry_of).collect()
     }
 
-    /// The same for the machine here, which waits for a disk that fails to read.
+    /// Reads a batch of entries for the local state machine, retrying while disk reads fail.
     async fn read_for_machine(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let mut read = self.read_some(from, to, READ_BYTES_MAX).await;
         while let Err(error) = read {
@@ -98,14 +100,14 @@ impl Log {
     }
 }
 
-/// The last entry that the log knows to be committed.
+/// Returns the ID of the last entry that the log records as committed.
 pub(crate) fn committed(group: &GroupLog) -> io::Result<Option<LogId>> {
     let mark = group.committed().map(pb::LogId::decode).transpose();
-    let mark = mark.map_err(|error| undecodable("commit mark", &error))?;
+    let mark = mark.map_err(|error| undecodable("commit index", &error))?;
     Ok(mark.map(wire::log_id_from))
 }
 
-/// Keeps the vote with which openraft begins where none is kept.
+/// Persists the term 0 vote that openraft assumes when no vote is stored.
 pub(crate) async fn write_first_vote(group: &GroupLog, node: u64) -> Result<(), WalError> {
     let vote = pb::Vote {
         term: 0,
@@ -115,7 +117,7 @@ pub(crate) async fn write_first_vote(group: &GroupLog, node: u64) -> Result<(), 
     group.save_vote(Bytes::from(vote.encode_to_vec())).await
 }
 
-/// The index after the last of `entries`, of which there is at least one.
+/// Returns the index after the last of `entries`, which must not be empty.
 fn after(entries: &[Entry]) -> u64 {
     entries.last().map_or(0, |entry| entry.log_id.index + 1)
 }
@@ -149,7 +151,7 @@ pub(crate) fn id_of(id: EntryId) -> LogId {
 fn undecodable(what: &str, error: &prost::DecodeError) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the stored {what}: {error}"),
+        format!("failed to decode the stored {what}: {error}"),
     )
 }
 
@@ -184,7 +186,7 @@ impl RaftLogReader<Types> for Log {
         match self.read_some(from, to, APPEND_BYTES_MAX).await {
             Err(error) if is_of_disk(&error) => {
                 self.shared.wait_for_disk(For::Follower, error).await?;
-                // openraft sends nothing for none, and asks again.
+                // When no entries are returned, openraft sends nothing and retries the read.
                 Ok(Vec::new())
             }
             read => read,
@@ -209,7 +211,7 @@ impl RaftLogReader<Types> for Log {
     }
 }
 
-/// A long range on its way to the machine, read piece by piece.
+/// Streams a long range of entries to the state machine, reading one batch at a time.
 struct Reading {
     log: Log,
     next: u64,

@@ -1,79 +1,81 @@
-//! What a group's replica counts of itself.
-//! Promise: one set of numbers for each group of a node; what follows from `ports::GroupStatus` is not counted
-//! twice.
-//! Not here: the page on which they stand (`node::metrics`).
+//! Metrics for Raft replicas.
+//!
+//! Each group on a node has its own set. Values that can be derived from `ports::GroupStatus` are
+//! not tracked separately. The node's metrics endpoint renders them.
 
 use runtime::measure::{CALL_BOUNDS_US, Counter, Histogram, Kind, Series};
 
-/// The term.
+/// Gauge of the current Raft term.
 pub const TERM: Series = gauge(
     "antiphon_raft_term",
-    "The group's term as this replica knows it.",
+    "The group's current term, as known to this replica.",
 );
-/// Whether it leads.
+/// Gauge that is 1 while this replica is the leader.
 pub const IS_LEADER: Series = gauge(
     "antiphon_raft_is_leader",
-    "1 where this replica leads the group, proven by an entry of its term that it has applied; else 0.",
+    "1 if this replica is the group's leader and has applied an entry of its own term, otherwise 0.",
 );
-/// Whether it leads and is answered.
+/// Gauge that is 1 while this replica is the leader and has a quorum.
 pub const HAS_QUORUM: Series = gauge(
     "antiphon_raft_has_quorum",
-    "1 where this replica leads the group and a quorum of its voters answered within the leader's lease; else 0. A \
-     leader that lost its quorum goes on leading and acknowledges nothing.",
+    "1 if this replica is the group's leader and a quorum responded within the leader lease, \
+     otherwise 0. A leader that loses its quorum remains leader but acknowledges no writes.",
 );
-/// Whether it knows a leader.
+/// Gauge that is 1 while this replica knows of a leader.
 pub const HAS_LEADER: Series = gauge(
     "antiphon_raft_has_leader",
-    "1 where this replica knows a leader of the group, itself or another; else 0.",
+    "1 if this replica knows the group's leader, which may be itself, otherwise 0.",
 );
-/// The commit index.
+/// Gauge of the commit index.
 pub const COMMIT_INDEX: Series = gauge(
     "antiphon_raft_commit_index",
     "The highest log index that this replica knows to be committed.",
 );
-/// The applied index.
+/// Gauge of the applied index.
 pub const APPLIED_INDEX: Series = gauge(
     "antiphon_raft_applied_index",
     "The highest log index that this replica has applied.",
 );
-/// Voters.
+/// Gauge of the number of voters.
 pub const VOTERS: Series = gauge(
     "antiphon_raft_voters",
-    "Voters of the group; shown by its leader alone.",
+    "Number of voters in the group. Reported only by the leader.",
 );
-/// Voters that answer.
+/// Gauge of the number of voters that respond to the leader.
 pub const VOTERS_REACHABLE: Series = gauge(
     "antiphon_raft_voters_reachable",
-    "Voters that have answered the leader within 2 s, itself included; shown by the leader alone.",
+    "Number of voters that responded to the leader within 2 s, including the leader itself. \
+     Reported only by the leader.",
 );
-/// How far a follower is behind.
+/// Gauge of each follower's replication lag, in entries.
 pub const FOLLOWER_LAG: Series = Series {
     name: "antiphon_raft_follower_lag_entries",
     kind: Kind::Gauge,
-    help: "Log entries that a member lacks, by the name of its node; shown by the group's leader alone.",
+    help: "Number of log entries that a member is behind, by node name. Reported only by the leader.",
     labels: &["group", "peer"],
 };
-/// From append to apply.
+/// Histogram of the latency from proposing an entry to applying it.
 pub const APPEND_SECONDS: Series = Series {
     name: "antiphon_raft_append_seconds",
     kind: Kind::Histogram,
-    help: "Time from handing an entry to the log until it is durable at a majority and applied; counted where it was \
-           proposed, entries with an answer alone.",
+    help: "Time from proposing an entry until it is durable on a majority and applied. Recorded on the \
+     proposing node, for successful proposals only.",
     labels: &["group"],
 };
-/// From one leader to the next.
+/// Histogram of failover times.
 pub const FAILOVER_SECONDS: Series = Series {
     name: "antiphon_failover_seconds",
     kind: Kind::Histogram,
-    help: "Time from the last word of the earlier leader until this replica led, proven by an entry of its term; \
-           counted where leadership was taken over, hand-overs included.",
+    help: "Time from the last contact with the previous leader until this replica, as the new leader, \
+     applied an entry of its own term. Recorded on the new leader. Includes leadership \
+     transfers.",
     labels: &["group"],
 };
-/// Leaders seen.
+/// Counter of observed elections.
 pub const ELECTIONS: Series = Series {
     name: "antiphon_raft_elections_total",
     kind: Kind::Counter,
-    help: "Times that this replica saw the group get a leader: a new one, or the same in a new term.",
+    help: "Number of elections that this replica observed, including reelections of the same leader in a new term.",
     labels: &["group"],
 };
 
@@ -86,14 +88,14 @@ const fn gauge(name: &'static str, help: &'static str) -> Series {
     }
 }
 
-/// The numbers of one replica.
+/// The metric values of one replica.
 #[derive(Debug)]
 pub struct Metrics {
-    /// [`APPEND_SECONDS`].
+    /// The values of [`APPEND_SECONDS`].
     pub append: Histogram,
-    /// [`ELECTIONS`].
+    /// The value of [`ELECTIONS`].
     pub elections: Counter,
-    /// [`FAILOVER_SECONDS`].
+    /// The values of [`FAILOVER_SECONDS`].
     pub failover: Histogram,
 }
 

@@ -1,46 +1,51 @@
-//! Timing profiles: how fast a group notices that its leader is gone.
-//! Promise: three fixed sets; every node of a cluster runs the same one, and a connection from a
-//! node with another one is refused.
-//! Not here: which profile a cluster has (the control group says).
+//! Timing profiles, which determine how quickly a group detects a failed leader.
+//!
+//! There are three fixed profiles. All nodes in a cluster must use the same one, and connections
+//! from a node with a different profile are refused. The control group records the cluster's
+//! profile.
 
 use std::time::Duration;
 
 use mutants::{Mutant, planted};
 use openraft::{Config, SnapshotPolicy};
 
-/// A set of time-outs, chosen when the cluster is made.
+/// A set of Raft timeouts, chosen when the cluster is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
-    /// Round trips up to 30 ms.
+    /// For round-trip times up to 30 ms.
     Lan,
-    /// Round trips up to 60 ms.
+    /// For round-trip times up to 60 ms.
     Regional,
-    /// Round trips up to 250 ms.
+    /// For round-trip times up to 250 ms.
     Global,
 }
 
-/// The time-outs of a profile, in milliseconds. A leader wakes five times between two heartbeats, which is most of what
-/// an idle group costs.
+/// The timeouts of a profile, in milliseconds. A leader wakes five times per heartbeat interval,
+/// which accounts for most of an idle group's CPU usage.
 struct Timing {
-    /// The longest round trip between two voters that it is made for.
+    /// The maximum supported round-trip time between two voters.
     round_trip: u64,
     heartbeat: u64,
     election_min: u64,
     election_max: u64,
-    /// Within this time a voter is elected: two round trips and two syncs.
+    /// The time allotted to one candidate to win an election: two round trips and two disk syncs.
     turn: u64,
 }
 
-/// Entries in one append: at 300 bytes, half of what an append may weigh.
+/// Maximum number of entries in one append. At 300 bytes each, this is about half of the byte
+/// limit.
 const APPEND_ENTRIES_MAX: u64 = 4_096;
-/// Commits that wait for a machine. openraft's core, and with it the vote, waits itself where there are more: a machine whose disk
-/// fails to read takes none. With some 100 bytes each, 25 MiB, which 100 commits a second fill in three quarters of an hour.
+/// Maximum number of commits queued for the state machine.
+///
+/// When the queue is full, openraft's core task blocks and the replica stops voting. A state
+/// machine whose disk reads fail consumes no commits, so the queue is large. At about 100 bytes per
+/// commit it uses 25 MiB, and 100 commits per second fill it in 45 minutes.
 const COMMITS_WAITING_MAX: u64 = 1 << 18;
-/// Distance in entries below which a new learner counts as caught up.
+/// A new learner counts as caught up once it is fewer than this many entries behind.
 const LEARNER_LAG_MAX: u64 = 1_024;
 
 impl Profile {
-    /// Its name, as in the configuration and in `Hello`.
+    /// Returns the profile's name, as used in the configuration and in `Hello`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -50,7 +55,7 @@ impl Profile {
         }
     }
 
-    /// The profile of that name.
+    /// Returns the profile with the given name, if there is one.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Lan, Self::Regional, Self::Global]
@@ -84,60 +89,68 @@ impl Profile {
         }
     }
 
-    /// The longest round trip between two voters that elections bear: two of them, and two syncs, fit in a turn.
+    /// Returns the maximum round-trip time between voters that elections tolerate. Two round trips
+    /// and two disk syncs must fit in one candidate's election slot.
     #[must_use]
     pub fn round_trip_max(self) -> Duration {
         Duration::from_millis(self.timing().round_trip)
     }
 
-    /// How often a leader is heard.
+    /// Returns the interval between the leader's heartbeats.
     #[must_use]
     pub fn heartbeat(self) -> Duration {
         Duration::from_millis(self.timing().heartbeat)
     }
 
-    /// The longest election time-out, which is also the leader's lease.
+    /// Returns the maximum election timeout, which is also the duration of the leader lease.
     #[must_use]
     pub fn election_max(self) -> Duration {
         Duration::from_millis(self.timing().election_max)
     }
 
-    /// The shortest election time-out, which is also how long the next leader waits for the end of the log.
+    /// Returns the minimum election timeout, which is also how long a transfer target waits to
+    /// receive the end of the log.
     pub(crate) fn election_min(self) -> Duration {
         Duration::from_millis(self.timing().election_min)
     }
 
-    /// How long after the last word of a leader a voter stands for election, by its place in line: the lease, by then over
-    /// everywhere, and the turns of those before it.
+    /// Returns how long after the last contact with the leader the voter with this `rank` starts an
+    /// election. The delay covers the leader lease on all nodes plus the election slots of
+    /// higher-priority voters.
     pub(crate) fn turn(self, place: usize) -> Duration {
         let turn = Duration::from_millis(self.timing().turn);
         let before = u32::try_from(place).unwrap_or(u32::MAX);
         self.election_max() + turn / 4 + turn.saturating_mul(before)
     }
 
-    /// How long after the last word of a leader no voter holds to it any more, wherever it was heard last: half of what the
-    /// first in line waits beyond the lease, so that whoever is asked by that one is not too early.
+    /// Returns how long after the last contact with the leader its lease has expired on every
+    /// voter.
+    ///
+    /// The margin beyond the lease is half that of the highest-priority voter, so the lease has
+    /// already expired on a voter that receives its pre-vote.
     pub(crate) fn lease_over(self) -> Duration {
         self.election_max() + Duration::from_millis(self.timing().turn) / 8
     }
 
-    /// How long an append may go unanswered before its stream is failed: two heartbeats.
+    /// Returns how long an append may remain unacknowledged before its session fails: two heartbeat
+    /// intervals.
     pub(crate) fn append_deadline(self) -> Duration {
         self.heartbeat() * 2
     }
 
-    /// How long a peer is dialled in one attempt to connect, and how long it may then take to answer `Hello`: two election
-    /// time-outs hold the round trip that each of them needs, and one that is sent again.
+    /// Returns the timeout for dialing a peer, which also applies separately to the `Hello`
+    /// handshake. Two election timeouts allow for one round trip and one retransmission.
     pub(crate) fn dial_deadline(self) -> Duration {
         self.election_max() * 2
     }
 
-    /// How long at least from one attempt to connect for appends to the next: half a heartbeat.
+    /// Returns the minimum interval between connection attempts for appends: half a heartbeat
+    /// interval.
     pub(crate) fn dial_pause(self) -> Duration {
         self.heartbeat() / 2
     }
 
-    /// openraft's configuration for this profile.
+    /// Builds the openraft configuration for this profile.
     pub(crate) fn config(self, cluster: &str, keep_entries: u64) -> Config {
         let timing = self.timing();
         Config {
@@ -163,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_profile_is_one_that_openraft_accepts() {
+    fn openraft_accepts_every_profile() {
         for profile in [Profile::Lan, Profile::Regional, Profile::Global] {
             assert!(profile.config("c", 0).validate().is_ok());
             assert_eq!(Profile::from_name(profile.name()), Some(profile));
@@ -172,7 +185,7 @@ mod tests {
             let earliest = Duration::from_millis(timing.election_max + timing.election_min);
             assert!(
                 profile.turn(1) < earliest,
-                "two stand before anybody's time-out"
+                "two voters should campaign before the earliest election timeout"
             );
         }
     }

@@ -1,6 +1,6 @@
-//! What a leader and its followers know of their quorum while nodes or disks fail.
-//! Promise: every wait is bounded, in tokio's time.
-//! Not here: elections and losses (`cluster_test`).
+//! Tests of quorum tracking on leaders and followers while nodes or disks fail.
+//!
+//! Every wait is bounded in paused Tokio time. Election and failover tests are in `cluster_test`.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use crate::testing::{Cluster, GROUP, PATIENCE};
 use crate::{GroupOptions, Profile};
 
-/// Two of them are more than a log keeps in memory here.
+/// A command large enough that two of them exceed the test log's in-memory cache.
 const LARGE: &[u8] = &[7; 700 * 1024];
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_disk_fails_to_read_leads_on_and_sends_what_a_follower_lacks_once_it_reads()
+async fn leader_survives_read_errors_and_catches_up_follower_afterward()
 {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
@@ -38,7 +38,7 @@ async fn a_leader_whose_disk_fails_to_read_leads_on_and_sends_what_a_follower_la
     until_unread(&cluster, led.0, false).await;
 }
 
-/// Waits until a node says that its disk does not give what is asked for, or says so no more.
+/// Waits until a node starts or stops reporting a disk read error.
 async fn until_unread(cluster: &Cluster, id: u64, is_unread: bool) {
     let group = &cluster.nodes[&id].group;
     let waiting = async {
@@ -48,10 +48,11 @@ async fn until_unread(cluster: &Cluster, id: u64, is_unread: bool) {
     };
     tokio::time::timeout(PATIENCE, waiting)
         .await
-        .expect("it says nothing else");
+        .expect("the disk read error status did not change");
 }
 
-/// Three nodes, their leader, and one that is down and lacks what the leader has purged.
+/// Returns a three-node cluster, its leader, and a stopped follower that lacks entries the leader
+/// has purged.
 async fn behind_a_snapshot() -> (Cluster, u64, u64) {
     let options = GroupOptions {
         keep_entries: 0,
@@ -71,7 +72,7 @@ async fn behind_a_snapshot() -> (Cluster, u64, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it_reads() {
+async fn follower_installs_snapshot_after_read_errors_end() {
     let (mut cluster, leader, late) = behind_a_snapshot().await;
     cluster.start(late).await;
     let disk = cluster.disk(late).clone();
@@ -84,12 +85,13 @@ async fn a_follower_whose_disk_fails_to_read_has_the_state_of_a_snapshot_once_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_that_their_sender_gave_up_do_not_pile_up_and_keep_no_later_one_out() {
+async fn abandoned_snapshots_do_not_accumulate_or_block_later_ones() {
     let (mut cluster, leader, late) = behind_a_snapshot().await;
     let disk = cluster.disk(leader).clone();
     disk.faults(|faults| faults.reads_fail_each = 1);
     cluster.start(late).await;
-    // Each attempt begins and fails at its first piece: far more of them than a stream takes at a time.
+    // Each attempt fails at its first chunk. Allow far more attempts than a stream accepts
+    // concurrently.
     tokio::time::sleep(100 * Profile::Lan.append_deadline()).await;
     let paths = cluster.disk(late).paths();
     let begun = paths.iter().filter(|path| path.starts_with("/snapshots"));
@@ -100,7 +102,8 @@ async fn snapshots_that_their_sender_gave_up_do_not_pile_up_and_keep_no_later_on
     assert_eq!(cluster.kept(late), cluster.kept(leader));
 }
 
-/// Of three nodes a follower whose machine waits for its disk: what it is to apply has left the memory of its log.
+/// Blocks one follower's state machine on failing reads of entries that are no longer cached, and
+/// returns its node ID.
 async fn waits_for_its_disk(cluster: &Cluster) -> u64 {
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -112,7 +115,8 @@ async fn waits_for_its_disk(cluster: &Cluster) -> u64 {
     };
     let disk = cluster.disk(late);
     disk.faults(|faults| faults.reads_fail_each = 1);
-    // It has all three before the first one is committed.
+    // Slow down the others so that the follower receives all three entries before the first
+    // commits.
     others_sync_in(Profile::Lan.heartbeat() / 2);
     let group = &cluster.nodes[&leader].group;
     let large = || group.propose(term, Bytes::from_static(LARGE));
@@ -128,14 +132,14 @@ async fn waits_for_its_disk(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_waits_for_its_disk_votes_on_however_much_is_committed_meanwhile() {
+async fn follower_blocked_on_disk_keeps_voting_under_a_large_backlog() {
     let mut cluster = Cluster::of_three().await;
     let late = waits_for_its_disk(&cluster).await;
     let (leader, _) = cluster.leader().await;
     let third = (1..=3).find(|id| *id != late && *id != leader);
     cluster.kill(third.unwrap()).await;
     let mut last = 0;
-    // More than openraft's core leaves to a machine by default before it waits for it.
+    // Commit more entries than openraft queues for a state machine by default before blocking.
     for _ in 0..1_100 {
         last = cluster.commit(b"two").await;
     }
@@ -146,21 +150,21 @@ async fn a_follower_that_waits_for_its_disk_votes_on_however_much_is_committed_m
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_waits_for_its_disk_leaves_the_right_to_encode_to_other_groups() {
+async fn replica_blocked_on_disk_releases_the_snapshot_permit() {
     let cluster = Cluster::of_three().await;
     let late = waits_for_its_disk(&cluster).await;
     let group = &cluster.nodes[&late].group;
     let taken = tokio::time::timeout(PATIENCE, group.snapshot()).await;
-    assert!(taken.expect("it keeps the right").is_err());
+    assert!(taken.expect("the replica did not release the snapshot permit").is_err());
     let disk = cluster.disk(late);
     disk.faults(|faults| faults.reads_fail_each = 0);
     let last = cluster.commit(b"two").await;
     cluster.applied(late, last).await;
-    group.snapshot().await.expect("it is taken");
+    group.snapshot().await.expect("the snapshot should succeed");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_lost_its_followers_says_so_within_two_election_time_outs() {
+async fn leader_reports_quorum_loss_within_two_election_timeouts() {
     let mut cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -177,9 +181,9 @@ async fn a_leader_that_lost_its_followers_says_so_within_two_election_time_outs(
     };
     tokio::time::timeout(PATIENCE, lapsed)
         .await
-        .expect("it goes on as if it had a quorum");
+        .expect("the leader still reports a quorum");
     assert!(lost.elapsed() <= Profile::Lan.election_max() * 2);
-    let read = tokio::time::timeout(PATIENCE, read).await.expect("in time");
+    let read = tokio::time::timeout(PATIENCE, read).await.expect("the read timed out");
     assert!(
         matches!(
             read,
@@ -190,18 +194,18 @@ async fn a_leader_that_lost_its_followers_says_so_within_two_election_time_outs(
     assert_eq!(
         group.leadership().borrow().term,
         term,
-        "nobody else was elected"
+        "no other leader should have been elected"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_followers_wait_for_their_disks_keeps_its_quorum_and_reads() {
+async fn leader_keeps_quorum_and_serves_reads_while_follower_disks_stall() {
     stalls(3, 2).await;
-    // One of the others keeps up: it could lead, and could commit nothing either.
+    // One follower is healthy and could become leader, but it could not commit anything either.
     stalls(5, 3).await;
 }
 
-/// The disks of so many followers take nothing for a while.
+/// Stalls the disks of `slow` followers and checks that the leader keeps its quorum.
 async fn stalls(voters: u64, slow: usize) {
     let cluster = Cluster::of(voters, GroupOptions::default()).await;
     cluster.commit(b"one").await;
@@ -216,30 +220,30 @@ async fn stalls(voters: u64, slow: usize) {
         for _ in 0..50 {
             tokio::time::sleep(Profile::Lan.election_max() / 4).await;
             assert!(group.status().quorum_ok);
-            group.linearize().await.expect("it reads");
+            group.linearize().await.expect("the read should succeed");
         }
     };
     let (proposed, ()) = tokio::join!(proposed, reading);
-    proposed.expect("it is committed once the disks have it");
+    proposed.expect("the entry should commit after the disks recover");
     assert_eq!(group.leadership().borrow().term, term);
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_all_disks_are_full_whoever_proposes_is_told_and_does_not_wait() {
+async fn proposals_fail_fast_while_all_disks_are_full() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     leave(&cluster, &[1, 2, 3], Some(0));
     assert_eq!(until_refused(&cluster).await, ProposeError::NoRoom);
     let (leader, _) = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
-    group.linearize().await.expect("it reads");
+    group.linearize().await.expect("the read should succeed");
 
     leave(&cluster, &[1, 2, 3], None);
     cluster.commit(b"two").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_with_a_full_disk_leads_on_where_one_disk_alone_has_room() {
+async fn leader_with_full_disk_stays_leader_when_only_one_disk_has_space() {
     let cluster = Cluster::of_three().await;
     cluster.commit(b"one").await;
     let led = cluster.leader().await;
@@ -250,7 +254,7 @@ async fn a_leader_with_a_full_disk_leads_on_where_one_disk_alone_has_room() {
     for _ in 0..50 {
         tokio::time::sleep(Profile::Lan.election_max() / 4).await;
         let read = tokio::time::timeout(PATIENCE, group.linearize()).await;
-        read.expect("in time").expect("it reads");
+        read.expect("the read timed out").expect("the read should succeed");
     }
     assert_eq!(cluster.leader().await, led);
 
@@ -259,7 +263,7 @@ async fn a_leader_with_a_full_disk_leads_on_where_one_disk_alone_has_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_group_refuses_its_first_entry_where_another_one_has_filled_most_logs() {
+async fn idle_group_rejects_first_proposal_when_another_group_filled_most_logs() {
     for is_own_log_full in [true, false] {
         let cluster = Cluster::of_three().await;
         cluster.commit(b"one").await;
@@ -267,7 +271,7 @@ async fn a_quiet_group_refuses_its_first_entry_where_another_one_has_filled_most
         let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
         let full = [one, if is_own_log_full { leader } else { other }];
         for id in 1..=3 {
-            // Two are more than the present segment takes, four more than the next one as well.
+            // Two records overflow the current segment, and four also overflow the next one.
             let records = if full.contains(&id) { 4 } else { 2 };
             fill_by_another_group(&cluster, id, records).await;
             let log = cluster.nodes[&id].wal.group(GROUP);
@@ -276,13 +280,14 @@ async fn a_quiet_group_refuses_its_first_entry_where_another_one_has_filled_most
         let group = &cluster.nodes[&leader].group;
         let proposing = group.propose(term, Bytes::from_static(b"two"));
         let refused = tokio::time::timeout(PATIENCE, proposing).await;
-        assert_eq!(refused.expect("in time").err(), Some(ProposeError::NoRoom));
+        assert_eq!(refused.expect("the proposal timed out").err(), Some(ProposeError::NoRoom));
         leave(&cluster, &[1, 2, 3], None);
         cluster.commit(b"three").await;
     }
 }
 
-/// Appends so many large entries to the log of a node whose disk has no more room, and waits until its leader can know.
+/// Fills a node's disk, appends `records` large entries for another group, and waits long enough
+/// for the leader to notice.
 async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
     leave(cluster, &[node], Some(0));
     let log = cluster.nodes[&node].wal.group(GroupId(8));
@@ -293,12 +298,12 @@ async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
             index,
             payload: Bytes::from_static(LARGE),
         };
-        log.append(vec![record], drop).await.expect("it is taken");
+        log.append(vec![record], drop).await.expect("the append should be accepted");
         tokio::time::sleep(Profile::Lan.election_max() * 2).await;
     }
 }
 
-/// The disks of these nodes have so much room.
+/// Sets the disk capacity of the given nodes.
 fn leave(cluster: &Cluster, nodes: &[u64], bytes: Option<u64>) {
     for id in nodes {
         cluster
@@ -307,7 +312,7 @@ fn leave(cluster: &Cluster, nodes: &[u64], bytes: Option<u64>) {
     }
 }
 
-/// Proposes to the leader until it refuses: the segments that are there take some.
+/// Proposes entries until the leader rejects one. The existing segments have space for a few.
 async fn until_refused(cluster: &Cluster) -> ProposeError {
     let (leader, term) = cluster.leader().await;
     let group = cluster.nodes[&leader].group.clone();
@@ -316,25 +321,25 @@ async fn until_refused(cluster: &Cluster) -> ProposeError {
         loop {
             let proposing = group.propose(term, large.clone());
             match tokio::time::timeout(Profile::Lan.election_max(), proposing).await {
-                // It was taken, or is one of those that wait.
+                // The proposal either committed or is waiting for disk space.
                 Ok(Ok(_)) | Err(_) => {}
                 Ok(Err(error)) => return error,
             }
         }
     };
     let refused = tokio::time::timeout(PATIENCE, refused).await;
-    refused.expect("nobody is told")
+    refused.expect("no proposal was rejected")
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_hears_only_a_leader_without_a_quorum_is_not_in_touch() {
+async fn follower_of_a_leader_without_quorum_has_no_quorum_contact() {
     let mut cluster = Cluster::of(5, GroupOptions::default()).await;
     cluster.commit(b"one").await;
     let (leader, _) = cluster.leader().await;
     let mut others = (1..=5).filter(|id| *id != leader);
     let beside = others.next().unwrap();
     let follower = cluster.nodes[&beside].group.clone();
-    // A leader has heard from a quorum one heartbeat later.
+    // A new leader receives its first quorum acknowledgment one heartbeat later.
     tokio::time::sleep(Profile::Lan.heartbeat() * 2).await;
     let silent = Profile::Lan.election_max() * 3;
     assert!(follower.in_touch(silent));
@@ -345,7 +350,7 @@ async fn who_hears_only_a_leader_without_a_quorum_is_not_in_touch() {
     assert_eq!(
         follower.status().leader,
         Some(leader),
-        "it hears its leader"
+        "the follower should still know its leader"
     );
     assert!(!follower.in_touch(silent));
 }

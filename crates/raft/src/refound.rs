@@ -1,6 +1,7 @@
-//! A group whose majority is gone for good goes on with one node.
-//! Promise: what the node's log holds stays, also what no quorum has confirmed; nobody else votes from then on.
-//! Not here: whether that may be (an operator says so), keeping the others out (the cluster's new id).
+//! Forces a group that has permanently lost its majority to continue with a single voter.
+//!
+//! Every entry in the node's log is kept, including entries that no quorum confirmed. An operator
+//! decides whether this is acceptable, and a new cluster ID keeps the former members out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,11 +15,13 @@ use tokio::sync::oneshot;
 
 use crate::types::{Body, Command, Member, Membership};
 
-/// Writes into the log of a group that does not run what only a quorum could: that `node` alone votes, and then the
-/// `commands` for its machine. It is durable when this returns; done twice it harms nobody.
+/// Makes `node` the only voter of a stopped group by writing directly to its log, without a quorum,
+/// and then appends `commands` for the state machine.
+///
+/// The entries are durable when this returns. Calling it twice is harmless.
 ///
 /// # Errors
-/// When the vote that is kept cannot be read, or the log takes nothing.
+/// Fails if the stored vote cannot be decoded or the log cannot be written.
 pub async fn refound(
     log: &GroupLog,
     (node, member): (u64, Member),

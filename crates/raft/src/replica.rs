@@ -1,14 +1,16 @@
-//! The machine of one group behind openraft's state machine trait.
-//! Promise: each committed command reaches the machine once and in order; its proposer gets the
-//! reply; the batch ends with a flush and then the applied index moves. A machine that panics is
-//! never asked again: the replica is halted and says so, its log and vote go on.
-//! Not here: what entries mean (the machine), when a snapshot is due (`upkeep`).
+//! Adapts a group's state machine to openraft's `RaftStateMachine` trait.
 //!
-//! openraft stops its core, and with it the vote, when `apply` fails. A halted replica therefore
-//! takes entries without applying them and reports no error; openraft counts them as applied, so
-//! nothing outside may believe openraft's applied index: `Shared::applied` stands still, replies
-//! are dropped, snapshots are refused. A restart rebuilds the state from snapshot and log; so does an
-//! operator's committed word that the entry is passed over (`skip`).
+//! Each committed command reaches the state machine once and in order, and the reply goes to its
+//! proposer. A batch ends with a flush, after which the applied index advances. If the state
+//! machine panics, the replica halts and reports the reason, but continues to replicate the log and
+//! vote. The `maintenance` module schedules snapshots.
+//!
+//! If `apply` returns an error, openraft stops its core task and the replica no longer votes. A
+//! halted replica therefore accepts entries without applying them and reports no error. openraft
+//! counts those entries as applied, so other code must not trust openraft's applied index. While
+//! halted, `ReplicaShared::applied` does not advance, replies are dropped and snapshots are
+//! refused. The state is rebuilt from the snapshot and log after a restart, or when a skip marker
+//! for the entry commits (see `skip`).
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -43,14 +45,14 @@ use crate::unread::{For, Unread};
 use crate::untyped::{AnyMachine, AnyReply};
 use crate::wire;
 
-/// What openraft says of a replica, as it changes.
+/// A watch receiver for openraft's metrics of one replica.
 pub(crate) type MetricsOf =
     <<Ticking as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
 
-/// Entries between two flushes of a long batch, so that what they published is seen in time.
+/// Maximum number of entries between flushes, so that a long batch publishes its output promptly.
 const FLUSH_ENTRIES_MAX: usize = 1_024;
 
-/// The chain of a group's log, as its machine reads it.
+/// Exposes a group's log hash chain to its state machine.
 struct Chained(GroupLog);
 
 impl LogChain for Chained {
@@ -59,45 +61,47 @@ impl LogChain for Chained {
     }
 }
 
-/// What a replica tells the rest of its group's machinery.
+/// State shared between a replica and the other tasks of its group.
 pub(crate) struct Shared {
-    /// The highest index applied by the machine.
+    /// The highest index that the state machine has applied.
     pub(crate) applied: watch::Sender<u64>,
-    /// The leader of the last applied entry: proof that this leader committed in its term.
+    /// The leader that wrote the last applied entry, which shows that it has committed in its term.
     pub(crate) applied_leader: watch::Sender<Option<LeaderId>>,
     /// Why the replica is halted, if it is.
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
     /// Bytes of entries applied since the last snapshot.
     pub(crate) unsnapped_bytes: AtomicU64,
-    /// Bytes of the last snapshot.
+    /// The size of the last snapshot in bytes.
     pub(crate) snapshot_bytes: AtomicU64,
-    /// The end of the last installed snapshot and the chain there, for the purge that follows.
+    /// The last index and hash chain value of the most recently installed snapshot, used by the
+    /// purge that follows.
     pub(crate) installed: Mutex<Option<(u64, Chain)>>,
-    /// A snapshot that was written and that openraft has not heard of.
+    /// A snapshot that has been written but not yet handed to openraft.
     pub(crate) written: Mutex<Option<Written>>,
-    /// When a leader was last heard and followed.
+    /// When this replica last accepted a heartbeat or append from a leader.
     pub(crate) heard: Mutex<Option<Instant>>,
-    /// When a leader was last heard that had a quorum.
+    /// When this replica last received a heartbeat from a leader that had a quorum.
     pub(crate) in_touch: Mutex<Option<Instant>>,
-    /// Whether the replica has anything to do at its ticks.
+    /// Suppresses ticks while the replica is an idle follower.
     pub(crate) rest: Arc<Rest>,
-    /// The last candidate that was refused here with a shorter log.
+    /// The last candidate whose pre-vote this replica rejected because its log was behind.
     pub(crate) outdone: watch::Sender<Option<u64>>,
-    /// The followers whose disks hold up what this leader appended, and since when.
+    /// The followers whose disks are delaying this leader's appends, and when each stall began.
     pub(crate) held_up: Mutex<BTreeMap<u64, Instant>>,
-    /// What openraft says of the replica, once it runs.
+    /// openraft's metrics for this replica, set once it has started.
     pub(crate) raft: OnceLock<MetricsOf>,
-    /// How often an append was answered here for a voter that has it all: openraft takes that for a word of the voter.
+    /// The number of appends acknowledged locally for a voter that already had the entries.
+    /// openraft treats these as real responses from the voter.
     pub(crate) answered_here: Arc<AtomicU64>,
-    /// Commits stood still behind a full disk, or would have, when that was looked at last.
+    /// Whether, at the last check, full disks were blocking commits or would have blocked them.
     pub(crate) waits_for_room: AtomicBool,
-    /// What the disk did not give last, by whom it was for.
+    /// The most recent failed disk read for each kind of reader.
     pub(crate) unread: Mutex<BTreeMap<For, Unread>>,
-    /// The replica is to end.
+    /// Whether the replica is shutting down.
     pub(crate) is_over: AtomicBool,
-    /// Entries that are passed over, each with the index of the word that says so.
+    /// Maps the index of each skipped entry to the index of its skip marker.
     pub(crate) passed: Mutex<BTreeMap<u64, u64>>,
-    /// What the replica counts of itself.
+    /// The replica's metrics.
     pub(crate) metrics: Metrics,
 }
 
@@ -126,7 +130,7 @@ impl Shared {
         })
     }
 
-    /// Takes note of whether the disk of a follower holds up what was appended.
+    /// Records whether a follower's disk is delaying appends.
     pub(crate) fn note_disk(&self, node: u64, is_held_up: bool) {
         let mut held_up = self.held_up.lock();
         if is_held_up {
@@ -136,7 +140,9 @@ impl Shared {
         }
     }
 
-    /// How long a follower is of no use to a quorum: silent, or waiting for its disk, without which it stores no vote either.
+    /// Returns how long a follower has been unable to contribute to a quorum, because it is
+    /// unresponsive or its disk is stalled. A follower with a stalled disk cannot persist a vote
+    /// either.
     pub(crate) fn silent_for(&self, node: u64, unheard: Duration) -> Duration {
         let held_up = self.held_up.lock();
         held_up
@@ -144,52 +150,55 @@ impl Shared {
             .map_or(unheard, |since| since.elapsed().max(unheard))
     }
 
-    /// Whether a quorum has answered this leader of late; false on a follower.
+    /// Returns true if a quorum acknowledged this leader during the last `within`. Always false on
+    /// a follower.
     pub(crate) fn was_acked_within(&self, within: Duration) -> bool {
         let raft = self.raft.get();
         let acked = raft.and_then(|raft| raft.borrow_watched().last_quorum_acked);
         acked.is_some_and(|at| at.elapsed() <= within)
     }
 
-    /// Why the replica is halted, if it is.
+    /// Returns the reason for the halt, or `None` if the replica is not halted.
     pub(crate) fn halted(&self) -> Option<Arc<Halt>> {
         self.halted.borrow().clone()
     }
 }
 
-/// Who waits for an entry, whether it held a command, and what the machine said to it.
+/// A reply to send after the next flush: the responder, whether the entry was a command, and the
+/// state machine's reply.
 type Answer = (Option<ApplyResponder<Types>>, bool, Option<AnyReply>);
 
-/// Where a group's snapshots are.
+/// The storage, compute pool and logging context that a replica uses.
 #[derive(Clone)]
 pub(crate) struct SnapshotPlace {
     pub(crate) group: GroupId,
-    /// What people call the group.
+    /// The group's human-readable name.
     pub(crate) name: Arc<str>,
-    /// Where the replica logs: openraft runs it beside the lane.
+    /// The node's tracing span. Needed because openraft spawns its tasks without using the
+    /// executor.
     pub(crate) at: tracing::Span,
     pub(crate) store: SnapshotStore,
     pub(crate) log: GroupLog,
     pub(crate) compute: Compute,
 }
 
-/// A state that stands still while it is encoded, and what it holds.
+/// A point-in-time view of the state machine, with its snapshot metadata.
 pub(crate) struct FrozenState {
     pub(crate) state: Box<dyn Frozen>,
     pub(crate) meta: SnapshotMeta,
-    /// The chain of the log where the state stands; unknown while the log here has not written
-    /// what the others committed.
+    /// The log's hash chain value at the view's last index, or `None` if the local log has not yet
+    /// written that committed entry.
     pub(crate) chain: Option<Chain>,
 }
 
-/// A snapshot in the store, and what it holds.
+/// A snapshot that has been written to the store, with its metadata.
 pub(crate) struct Written {
     pub(crate) file: store::Snapshot,
     pub(crate) meta: SnapshotMeta,
 }
 
 impl SnapshotPlace {
-    /// `file`, or its copy if it is not this store's current snapshot.
+    /// Makes `file` the store's current snapshot, copying it unless it already is.
     async fn keep(&self, file: store::Snapshot) -> io::Result<store::Snapshot> {
         let current = self
             .store
@@ -208,7 +217,7 @@ impl SnapshotPlace {
         writer.finish().await.map_err(io::Error::other)
     }
 
-    /// Encodes `frozen` off the lane and makes it the group's current snapshot.
+    /// Serializes `frozen` on the compute pool and makes it the group's current snapshot.
     pub(crate) async fn write(&self, frozen: FrozenState) -> io::Result<Written> {
         let mut header = wire::meta_to(&frozen.meta);
         let chain = frozen.chain.map(|chain| Bytes::copy_from_slice(&chain.0));
@@ -229,7 +238,8 @@ impl SnapshotPlace {
             writer.write(chunk.into()).await.map_err(io::Error::other)?;
             state = rest;
         }
-        // A leader may have sent a later state while this one was encoded, and the log is purged up to that.
+        // The leader may have sent a newer snapshot during serialization. The log is then purged up
+        // to that snapshot, so it must not be replaced.
         let index = frozen.meta.last_log_id.map(|id| id.index);
         let holds_more = |stored: &Bytes| {
             let stored = pb::SnapshotMeta::decode(stored.clone());
@@ -242,30 +252,30 @@ impl SnapshotPlace {
     }
 }
 
-/// A snapshot's content on its way through openraft.
+/// The snapshot data type passed through openraft.
 pub(crate) enum SnapshotBody {
-    /// The current snapshot of this node.
+    /// This node's current snapshot.
     Stored(store::Snapshot),
-    /// Received from a leader and not yet the current one.
+    /// A snapshot received from the leader that is not yet current.
     Arriving(Box<SnapshotWriter>),
 }
 
 /// One replica of one group.
 pub(crate) struct Replica {
-    /// Taken out only while it restores; the lock is there because openraft wants `Sync`, it is
-    /// never contended.
+    /// The state machine, which is `None` only during a restore. The lock is never contended and
+    /// exists only because openraft requires `Sync`.
     machine: Mutex<Option<AnyMachine>>,
     pub(crate) applied: Option<LogId>,
     membership: StoredMembership,
-    /// The snapshot that was current when that was known last.
+    /// The last known current snapshot.
     current: Option<store::Snapshot>,
     pub(crate) place: SnapshotPlace,
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Replica {
-    /// A replica with the machine's initial state. openraft installs the current snapshot and
-    /// applies the committed log before it starts.
+    /// Creates a replica with the state machine in its initial state. On startup, openraft installs
+    /// the current snapshot and replays the committed log.
     pub(crate) fn new(mut machine: AnyMachine, place: SnapshotPlace, shared: Arc<Shared>) -> Self {
         machine.follow(Arc::new(Chained(place.log.clone())));
         Self {
@@ -297,7 +307,7 @@ impl Replica {
             term: entry.log_id.leader_id.term,
         };
         if self.is_passed_over(at.index) {
-            self.guarded("passed_over", at.index, |machine| {
+            self.guarded("on_skipped", at.index, |machine| {
                 machine.passed_over(at, command)
             });
             return None;
@@ -308,7 +318,7 @@ impl Replica {
         self.guarded("apply", at.index, |machine| machine.apply(at, command))
     }
 
-    /// Freezes the state for a snapshot; `None` while the replica is halted.
+    /// Captures a view of the state for a snapshot. Returns `None` if the replica is halted.
     pub(crate) fn freeze(&mut self) -> Option<FrozenState> {
         let claimed = match planted(Mutant::SnapshotMissesLastEntry) {
             true => self.place.log.last().map(crate::log::id_of),
@@ -326,7 +336,7 @@ impl Replica {
         Some(FrozenState { state, meta, chain })
     }
 
-    /// Calls the machine; a panic halts the replica.
+    /// Calls the state machine unless the replica is halted. A panic halts the replica.
     pub(crate) fn guarded<T>(
         &mut self,
         what: &'static str,
@@ -339,7 +349,8 @@ impl Replica {
         self.call(what, index, call)
     }
 
-    /// Calls the machine though the replica may be halted; a panic halts it, or halts it anew.
+    /// Calls the state machine even if the replica is halted. A panic halts the replica, replacing
+    /// any earlier halt.
     pub(crate) fn call<T>(
         &mut self,
         what: &'static str,
@@ -347,7 +358,8 @@ impl Replica {
         call: impl FnOnce(&mut AnyMachine) -> T,
     ) -> Option<T> {
         let machine = self.machine.get_mut().as_mut()?;
-        // The line that names a panic is of this node, though openraft runs the replica beside the lane.
+        // Enter the node's span so that a panic is logged under this node. openraft's tasks do not
+        // inherit the executor's span.
         let caught = self
             .place
             .at
@@ -364,10 +376,12 @@ impl Replica {
     fn halt(&self, what: &'static str, index: u64, panic: Box<dyn Any + Send>) {
         let (reason, cure) = match panic.downcast::<MustStop>() {
             Ok(stop) => (stop.reason, stop.cure),
-            // What it said may be what somebody wrote, and a halt is shown and logged.
+            // Discard the panic message: it may contain customer data, and the halt reason is
+            // displayed and logged.
             Err(_said) => {
                 let reason =
-                    format!("the machine panicked in {what} at {index}; the log names the line");
+                    format!("the state machine panicked in {what} at index {index}; see the log for the \
+                     source location");
                 (reason, Cure::Skip)
             }
         };
@@ -382,7 +396,8 @@ impl Replica {
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
-    /// Ends a batch: the machine publishes, the applied index moves, then proposers are answered.
+    /// Ends a batch: flushes the state machine, advances the applied index, and then replies to
+    /// proposers.
     fn end_batch(&mut self, answers: &mut Vec<Answer>) {
         self.publish();
         for (responder, is_command, reply) in answers.drain(..) {
@@ -405,8 +420,8 @@ impl Replica {
     }
 
     fn answer(responder: Option<ApplyResponder<Types>>, is_command: bool, reply: Option<AnyReply>) {
-        // A command without a reply was not applied: dropping the responder tells its proposer
-        // that the outcome is unknown.
+        // A command without a reply was not applied. Dropping the responder reports an unknown
+        // outcome to its proposer.
         if let Some(responder) = responder
             && (reply.is_some() || !is_command)
         {
@@ -414,7 +429,7 @@ impl Replica {
         }
     }
 
-    /// Replaces the machine's state by that of `file`.
+    /// Replaces the state machine's state with the snapshot in `file`.
     pub(crate) async fn restore(&mut self, file: &store::Snapshot) -> io::Result<()> {
         let chunks = loop {
             match read_chunks(file).await {
@@ -424,7 +439,7 @@ impl Replica {
         };
         self.shared.goes_on();
         let Some(mut machine) = self.machine.get_mut().take() else {
-            return Err(io::Error::other("a restore was cut short before"));
+            return Err(io::Error::other("the state machine is unavailable because an earlier restore was interrupted"));
         };
         let restoring = self.place.compute.run(move || {
             let result = catch_unwind(AssertUnwindSafe(|| machine.restore(chunks)));
@@ -435,17 +450,17 @@ impl Replica {
         match result {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(io::Error::other(error)),
-            Err(_said) => Err(io::Error::other("restore panicked; the log names the line")),
+            Err(_said) => Err(io::Error::other("the state machine panicked in restore; see the log for the source location")),
         }
     }
 }
 
-/// Bytes that the log spends on an entry beside its body, about.
+/// Returns the approximate number of bytes that the log stores per entry in addition to its body.
 const fn store_overhead() -> u64 {
     64
 }
 
-/// All chunks of a stored snapshot.
+/// Reads all chunks of a stored snapshot.
 async fn read_chunks(file: &store::Snapshot) -> io::Result<Vec<Bytes>> {
     let mut reader = file.reader();
     let mut chunks = Vec::new();
@@ -455,7 +470,7 @@ async fn read_chunks(file: &store::Snapshot) -> io::Result<Vec<Bytes>> {
     Ok(chunks)
 }
 
-/// The stored header of a snapshot.
+/// Decodes the header of a stored snapshot.
 pub(crate) fn header_of(file: &store::Snapshot) -> io::Result<pb::SnapshotMeta> {
     pb::SnapshotMeta::decode(file.meta().clone()).map_err(io::Error::other)
 }
@@ -464,7 +479,7 @@ fn meta_of(file: &store::Snapshot) -> io::Result<SnapshotMeta> {
     wire::meta_from(header_of(file)?).map_err(io::Error::other)
 }
 
-/// The chain of the log at the end of a snapshot, and the index where that is.
+/// Returns a snapshot's last index and the log's hash chain value at that index.
 fn chain_of(file: &store::Snapshot) -> io::Result<Option<(u64, Chain)>> {
     let header = header_of(file)?;
     let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(Chain);
@@ -490,8 +505,8 @@ impl RaftStateMachine<Types> for Replica {
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        // Answered after the flush: who is told of an entry and waits for its answer as well is woken
-        // once, and finds both.
+        // Reply only after the flush, so that a task waiting for both an entry's events and its
+        // reply wakes once and finds both.
         let mut answers = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             let reply = self.apply_one(&entry).await;
@@ -511,7 +526,8 @@ impl RaftStateMachine<Types> for Replica {
                 self.current = Some(written.file.clone());
                 Work::Written(written)
             }
-            // openraft itself never forces; without a written snapshot it has asked too early.
+            // openraft itself never forces a build. If no snapshot has been written yet, the
+            // request came too early.
             None if force => Work::Frozen(self.freeze()?, self.place.clone()),
             None => return None,
         };
@@ -521,7 +537,7 @@ impl RaftStateMachine<Types> for Replica {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        unreachable!("openraft builds through try_create_snapshot_builder")
+        unreachable!("openraft builds snapshots through try_create_snapshot_builder")
     }
 
     async fn install_snapshot(
@@ -544,7 +560,7 @@ impl RaftStateMachine<Types> for Replica {
         self.shared.unsnapped_bytes.store(0, Ordering::Relaxed);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        // A fresh state from elsewhere ends a halt: nothing of the broken one is left.
+        // Installing a snapshot clears a halt, because it replaces all of the broken state.
         self.shared.halted.send_replace(None);
         self.publish();
         Ok(())
@@ -553,9 +569,10 @@ impl RaftStateMachine<Types> for Replica {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Stored>> {
         match self.place.store.current(self.place.group).await {
             Ok(current) => self.current = current,
-            // Whoever reads its chunks hears of what cannot be read.
+            // Fall back to the last known snapshot. Any read error will surface when its chunks are
+            // read.
             Err(error) if self.current.is_some() => {
-                tracing::warn!(parent: &self.place.at, %error, "the snapshot on disk cannot be read");
+                tracing::warn!(parent: &self.place.at, %error, "failed to read the snapshot on disk");
             }
             Err(error) => return Err(io::Error::other(error)),
         }
@@ -570,12 +587,12 @@ impl RaftStateMachine<Types> for Replica {
     }
 }
 
-/// Hands a snapshot to openraft, as a rule one that is already written.
+/// Provides a snapshot to openraft. Usually the snapshot has already been written.
 pub(crate) struct Builder {
     work: Mutex<Option<Work>>,
 }
 
-/// What is left to do for a snapshot.
+/// The source of a snapshot: already written, or a view that still needs to be serialized.
 enum Work {
     Written(Written),
     Frozen(FrozenState, SnapshotPlace),
@@ -589,7 +606,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let written = match work {
             Some(Work::Written(written)) => written,
             Some(Work::Frozen(frozen, place)) => place.write(frozen).await?,
-            None => return Err(io::Error::other("a builder builds once")),
+            None => return Err(io::Error::other("the snapshot builder was already used")),
         };
         Ok(Snapshot {
             meta: written.meta,

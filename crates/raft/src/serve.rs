@@ -1,7 +1,8 @@
-//! What one group answers to its peers.
-//! Promise: a call that makes no sense or finds the replica stopped is answered so; nothing is
-//! made up.
-//! Not here: streams (`transport::inbox`), decisions (openraft).
+//! Handles the Raft RPCs that peers send to one group.
+//!
+//! A malformed call, or a call to a stopped replica, receives an explicit failure and never a
+//! fabricated response. Stream handling is in `transport::inbox`, and openraft makes the consensus
+//! decisions.
 
 use std::io;
 use std::sync::Arc;
@@ -28,17 +29,17 @@ use crate::transport::{Answer, Inbound, Piece, failure};
 use crate::types::{SnapshotMeta, Types, Vote};
 use crate::wire::{self, BadMessage};
 
-/// openraft over a replica.
+/// The openraft instance that drives a `Replica`.
 pub(crate) type RaftOf = Raft<Types, Replica>;
 
-/// One group's end of the transport.
+/// Handles inbound peer RPCs for one group.
 pub(crate) struct Served {
     raft: RaftOf,
     place: SnapshotPlace,
     shared: Arc<Shared>,
-    /// From one heartbeat to the next.
+    /// The heartbeat interval.
     heartbeat: Duration,
-    /// After how long the answer to a heartbeat does not wait for the disk.
+    /// How long a heartbeat response waits for the disk before it is sent anyway.
     late: Duration,
 }
 
@@ -53,7 +54,8 @@ impl Served {
             raft,
             place,
             shared,
-            // The leader waits for one heartbeat; the rest is for the way.
+            // The leader waits one heartbeat interval for the response. Leave most of it for
+            // network latency.
             late: profile.heartbeat() / 4,
             heartbeat: profile.heartbeat(),
         })
@@ -72,17 +74,18 @@ fn storage(error: &impl std::fmt::Display) -> Answer {
     failure(pb::FailedReason::Storage, error.to_string())
 }
 
-/// The answer to an append; it says too what is committed and durable here, where that is more than what was asked about.
+/// Builds the response to an append. If this replica has durably committed entries beyond the
+/// append, the response includes the last one as a hint.
 fn append_answer(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::AppendAnswer {
     let asked = match answer {
         Ok(matched) => matched.map(|id| id.index),
-        // What is committed ends before the place where the logs differ, or at the end of a shorter log.
+        // The committed prefix ends before the conflict, or at the end of a shorter log.
         Err(StreamAppendError::Conflict(_)) => None,
         Err(StreamAppendError::HigherVote(_)) => return wire::append_answer_to(answer),
     };
-    // A mark that cannot be read was refused when the group began.
+    // An unreadable commit index would already have prevented the group from starting.
     let committed = committed(log).ok().flatten();
-    // The mark may be ahead of the disk.
+    // The commit index may be ahead of what is durable on disk.
     let ahead = committed.filter(|id| {
         Some(id.index) > asked && log.durable_id(id.index).map(id_of).as_ref() == Some(id)
     });
@@ -93,7 +96,8 @@ fn append_answer(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::Appe
 }
 
 impl Served {
-    /// What a candidate asks for. openraft compares its log with the one here.
+    /// Decodes a candidate's vote request. openraft compares the candidate's log with the local
+    /// one.
     fn vote_request(&self, call: pb::VoteCall) -> Result<VoteRequest<Types>, Answer> {
         let mut request = wire::vote_call_from(call).map_err(|error| protocol(&error))?;
         let log = &self.place.log;
@@ -104,8 +108,10 @@ impl Served {
         Ok(request)
     }
 
-    /// Ends when a heartbeat's answer is late though the replica follows its sender. openraft answers once everything
-    /// appended before is durable; with a slow or full disk the leader would lose its quorum, and nobody could read.
+    /// Completes once a heartbeat response is overdue, provided this replica follows `leader`.
+    ///
+    /// openraft responds only after all earlier appends are durable. With a slow or full disk, the
+    /// leader would otherwise lose its quorum and reads would fail.
     async fn follows(&self, leader: Vote) {
         tokio::time::sleep(self.late).await;
         let follows = move |state: &RaftState<Types>| *state.vote_ref() == leader;
@@ -171,14 +177,14 @@ impl Inbound for Served {
             },
             () = self.follows(vote), if is_empty => (Ok(prev), true),
         };
-        // Whoever is told of a higher vote leads nothing.
+        // A sender that is rejected with a higher vote is no longer the leader.
         if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
             let now = Some(Instant::now());
             *self.shared.heard.lock() = now;
             if !without_quorum {
                 *self.shared.in_touch.lock() = now;
             }
-            // openraft has counted its time-out from later than this.
+            // openraft restarted its election timer after the call arrived, so this pause is safe.
             let rests = self.heartbeat.saturating_sub(arrived.elapsed());
             self.shared.rest.begin(rests);
         }
@@ -189,7 +195,7 @@ impl Inbound for Served {
     }
 
     fn appends(&self, calls: mpsc::Receiver<pb::AppendCall>) -> BoxStream<'static, Answer> {
-        // A call that makes no sense ends the session: what follows it would leave a gap.
+        // A malformed append ends the session, because accepting later ones would leave a gap.
         let requests = ReceiverStream::new(calls)
             .map(wire::append_from)
             .take_while(|request| std::future::ready(request.is_ok()))
@@ -223,21 +229,21 @@ impl Inbound for Served {
     }
 }
 
-/// A snapshot being taken in.
+/// Receives a snapshot from the leader.
 struct Taking {
     served: Arc<Served>,
     pieces: mpsc::Receiver<Piece>,
     step: Step,
 }
 
-/// How far a snapshot is.
+/// The progress of a snapshot being received.
 enum Step {
     Begin(pb::SnapshotBegin),
     Pieces(Arriving),
     Over,
 }
 
-/// A snapshot between its beginning and its end.
+/// A partially received snapshot.
 struct Arriving {
     writer: Box<SnapshotWriter>,
     vote: Vote,
@@ -270,7 +276,7 @@ impl Taking {
     async fn begin(&self, begin: pb::SnapshotBegin) -> Result<Arriving, Answer> {
         let (Some(vote), Some(header)) = (begin.vote, begin.meta) else {
             return Err(protocol(&BadMessage::new(
-                "a snapshot without vote or header",
+                "snapshot has no vote or header",
             )));
         };
         let stored = header.encode_to_vec();
@@ -288,7 +294,7 @@ impl Taking {
 
     async fn install(&self, arriving: Arriving, end: &pb::SnapshotEnd) -> Answer {
         if end.chunks != arriving.next {
-            return protocol(&BadMessage::new("a snapshot with pieces missing"));
+            return protocol(&BadMessage::new("snapshot is missing chunks"));
         }
         let snapshot = Snapshot {
             meta: arriving.meta,
@@ -311,11 +317,11 @@ impl Taking {
 async fn take_chunk(arriving: &mut Arriving, chunk: pb::SnapshotChunk) -> Result<u32, Answer> {
     if chunk.sequence != arriving.next {
         return Err(protocol(&BadMessage::new(
-            "a snapshot's pieces out of order",
+            "snapshot chunks are out of order",
         )));
     }
     if crc32c::crc32c(&chunk.data) != chunk.crc32c {
-        let detail = format!("piece {}", chunk.sequence);
+        let detail = format!("chunk {}", chunk.sequence);
         return Err(failure(pb::FailedReason::Damaged, detail));
     }
     let written: io::Result<()> = arriving

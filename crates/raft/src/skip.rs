@@ -1,7 +1,8 @@
-//! Passing an entry over: what a replica does when an operator's word to do so is committed.
-//! Promise: the same entries are applied and passed over on every replica; a state that holds the
-//! effect of a passed entry serves nothing.
-//! Not here: whether the word may be given (`node`), proposing it (`group`).
+//! Implements how a replica skips an entry after an operator's skip marker commits.
+//!
+//! Invariant: every replica applies and skips the same entries, and a state that includes the
+//! effect of a skipped entry never serves requests. The node checks whether an entry may be
+//! skipped, and `group` proposes the marker.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,9 +16,11 @@ use crate::log::{self, READ_BYTES_MAX};
 use crate::replica::{Replica, header_of};
 use crate::types::Body;
 
-/// The entries that committed words in the log say are passed over, each with the index of its first
-/// word. A word that is not known to be committed does not count: it may be cut off. Its replica stops at
-/// the entry again, and goes on when it hears that the word is committed.
+/// Scans the committed log for skip markers, and maps each skipped index to the index of its first
+/// marker.
+///
+/// Markers that are not known to be committed are ignored, because they could be truncated. In that
+/// case the replica halts at the entry again and resumes when it learns that the marker committed.
 pub(crate) async fn committed(log: &GroupLog) -> io::Result<BTreeMap<u64, u64>> {
     let mut skips = BTreeMap::new();
     let Some(mark) = log::committed(log)? else {
@@ -48,13 +51,13 @@ fn body_of(record: Record) -> io::Result<Body> {
 }
 
 impl Replica {
-    /// Whether a committed word says that the entry is passed over.
+    /// Returns true if a committed marker skips the entry at `index`.
     pub(crate) fn is_passed_over(&self, index: u64) -> bool {
         self.shared.passed.lock().contains_key(&index)
     }
 
-    /// Takes a word that is committed at `logged`: from here on the entry counts as passed over. A replica
-    /// that stopped there, or has applied it, makes its state anew without it.
+    /// Processes a skip marker committed at `marker_index`. If the replica halted at the skipped
+    /// entry or already applied it, rebuilds the state without that entry.
     pub(crate) async fn pass_over(&mut self, skip: &pb::Skip, logged: u64) {
         let index = skip.index;
         tracing::warn!(
@@ -62,7 +65,7 @@ impl Replica {
             index,
             by = skip.by,
             reason = skip.reason,
-            "an entry is passed over"
+            "skipping a log entry"
         );
         let reached = self.applied.map_or(0, |applied| applied.index);
         let known = self.is_passed_over(index);
@@ -70,22 +73,23 @@ impl Replica {
         if known || reached < index {
             return;
         }
-        // While the state is being made it must not be read, nor take the place of one that is whole.
+        // Halt during the rebuild, so that the partial state is neither read nor saved as a
+        // snapshot.
         self.stop_at(
             index,
-            "its state is being made anew without this entry",
+            "its state is being rebuilt without this entry",
             Cure::Skip,
         );
         match self.make_anew(index, reached).await {
             Ok(true) => {
                 self.shared.halted.send_replace(None);
-                tracing::info!(group = self.place.group.0, index, "the replica goes on");
+                tracing::info!(group = self.place.group.0, index, "the replica has resumed");
             }
-            // It stopped at another entry, and has said so.
+            // The replica halted again and has already reported the reason.
             Ok(false) => {}
             Err(error) => {
                 let reason =
-                    format!("its state could not be made anew: {error}; start the node again");
+                    format!("its state could not be rebuilt: {error}; restart the node");
                 self.stop_at(index, &reason, Cure::Skip);
             }
         }
@@ -101,7 +105,8 @@ impl Replica {
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
-    /// Applies snapshot and log up to `reached`, but for what is passed over; whether it came so far.
+    /// Rebuilds the state from the snapshot and the log up to `reached`, omitting skipped entries.
+    /// Returns false if the replica halted before finishing.
     async fn make_anew(&mut self, skipped: u64, reached: u64) -> io::Result<bool> {
         let current = self.place.store.current(self.place.group).await;
         let current = current.map_err(io::Error::other)?;
@@ -111,7 +116,7 @@ impl Replica {
             .map(|id| id.index);
         if held >= Some(skipped) {
             let reason = format!(
-                "its snapshot holds the effect of this entry, which the others have passed over. {}",
+                "its snapshot includes the effect of this entry, which the other replicas skipped. {}",
                 Cure::HOW_TO_REPLACE
             );
             self.stop_at(skipped, &reason, Cure::Replace);
@@ -136,7 +141,7 @@ impl Replica {
         while next <= reached {
             let records = read(&log, next, reached + 1).await?;
             let Some(last) = records.last() else {
-                return Err(io::Error::other(format!("the log lacks entry {next}")));
+                return Err(io::Error::other(format!("log entry {next} is missing")));
             };
             next = last.index + 1;
             for record in records {
@@ -154,7 +159,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Applies one entry of the log again; `None` when the machine stopped at it.
+    /// Replays one log entry. Returns `None` if the state machine halted on it.
     fn apply_again(&mut self, record: Record) -> io::Result<Option<()>> {
         let at = Position {
             index: record.index,
@@ -165,7 +170,7 @@ impl Replica {
             return Ok(Some(()));
         };
         if self.is_passed_over(at.index) {
-            return Ok(self.call("passed_over", at.index, |machine| {
+            return Ok(self.call("on_skipped", at.index, |machine| {
                 machine.passed_over(at, command)
             }));
         }

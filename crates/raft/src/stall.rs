@@ -1,12 +1,13 @@
-//! Commits that stand still although the leader is heard.
-//! Promise: append streams are built anew first; a leader is told to step aside only when that has not helped.
-//! Not here: looking and acting (`upkeep`).
+//! Detects a commit index that stops advancing although the leader has a quorum.
+//!
+//! The first remedy is to reconnect the append streams. The leader transfers leadership only if
+//! that does not help. The `maintenance` module samples the group and applies the remedies.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What a look at the group shows.
+/// A sample of the group's commit progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) leads_with_quorum: bool,
@@ -14,7 +15,7 @@ pub(crate) struct Seen {
     pub(crate) committed: Option<u64>,
 }
 
-/// What to do about commits that stand still.
+/// The action to take about stalled commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Remedy {
     None,
@@ -22,13 +23,13 @@ pub(crate) enum Remedy {
     StepAside,
 }
 
-/// Watches whether a leader that is heard still commits.
+/// Detects when a leader with a quorum stops committing entries.
 #[derive(Debug)]
 pub(crate) struct Stall {
     patience: Duration,
     committed: Option<u64>,
     since: Option<Instant>,
-    /// They still do, after all append streams were built anew.
+    /// Whether the append streams have already been reconnected during the current stall.
     pub(crate) rebuilt: bool,
 }
 
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_heard_leader_that_commits_nothing_rebuilds_its_streams_and_then_steps_aside() {
+    async fn stalled_leader_reconnects_streams_then_transfers_leadership() {
         let start = Instant::now();
         let mut stall = Stall::new(Duration::from_millis(600));
         let at = |ms| start + Duration::from_millis(ms);
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_commits_or_is_not_heard_is_left_alone() {
+    async fn no_action_if_leader_commits_or_has_no_quorum() {
         let start = Instant::now();
         let mut stall = Stall::new(Duration::from_millis(600));
         let at = |ms| start + Duration::from_millis(ms);

@@ -1,11 +1,18 @@
-//! Who stands first when a leader is lost: the voters follow it in the order of their ids, each with its own moment, and
-//! those at its own site before all others, so that a group stays where it is led when one node of two is lost.
-//! Promise: a live leader is never disturbed, for a vote is asked for before it is held; two do not stand at once, which
-//! would cost everybody another time-out. Only where a candidate cannot win without a voter that has more than it, that one
-//! stands as soon as it is asked: after the loss of a site with two of five votes all others must agree, and the first who
-//! stands may lack the end of the log. If two are asked and have as much, the greater vote wins without another round.
-//! Whoever stands soon is connected to the others already: a turn has room for two round trips, and to connect takes two more.
-//! Not here: the election itself, and what follows if nobody wins it so (openraft's own time-outs).
+//! Election priority: determines which voter campaigns first after the leader fails.
+//!
+//! Voters at the failed leader's site come first, so that leadership stays at a site that loses one
+//! of its two nodes. Otherwise voters follow the leader in node ID order. Each voter has its own
+//! time slot, which avoids split votes and the extra timeout that they cost. Pre-vote ensures that
+//! a live leader is never disrupted.
+//!
+//! There is one exception. If a candidate cannot win without a voter that has a longer log, that
+//! voter campaigns as soon as it receives the pre-vote. After the loss of a site with two of five
+//! votes, all remaining voters must agree, and the first candidate may lack the end of the log. If
+//! two such voters have equal logs, the higher vote wins without another round.
+//!
+//! High-priority voters connect to the other voters in advance, because a slot allows for two round
+//! trips and connecting takes two more. openraft runs the election itself and falls back to its own
+//! timeouts if no prioritized candidate wins.
 
 use std::sync::Arc;
 
@@ -18,10 +25,11 @@ use crate::serve::RaftOf;
 use crate::transport::{Lane, Transport};
 use crate::types::Types;
 
-/// Those who stand in turn before openraft's earliest time-out: of five voters one may be lost with the leader.
+/// Number of voters that get a slot before openraft's earliest timeout. With five voters, one may
+/// fail together with the leader.
 const FIRST: usize = 2;
 
-/// Stands for election once after each loss of a leader, when it is this node's turn, until the node stops.
+/// Starts one election in this node's slot after each leader failure. Runs until the node stops.
 pub(crate) async fn stand(raft: RaftOf, shared: Arc<Shared>, transport: Transport) {
     let stop = transport.stop.clone();
     stop.unless(succeed(raft, shared, transport)).await;
@@ -64,7 +72,7 @@ async fn succeed(raft: RaftOf, shared: Arc<Shared>, transport: Transport) {
             };
             let candidate = *outdone.borrow_and_update();
             let is_needed = candidate.is_some_and(|candidate| line.is_needed_by(candidate));
-            // The leader may have been heard since this wait began.
+            // The leader may have made contact during the wait.
             heard = *shared.heard.lock();
             let is_lost = heard.is_some_and(|last| last.elapsed() >= profile.lease_over());
             if !(is_called && is_needed && is_lost) {
@@ -72,21 +80,22 @@ async fn succeed(raft: RaftOf, shared: Arc<Shared>, transport: Transport) {
             }
         }
         stood = heard;
-        // A core that has stopped elects nobody.
+        // An error means that openraft has stopped, so no election is needed.
         let _ = raft.trigger().elect(true).await;
     }
 }
 
-/// The voters that are left without a leader, in the order in which they stand.
+/// The voters other than the leader, in the order in which they campaign if it fails.
 #[derive(Debug)]
 struct Line {
     order: Vec<u64>,
-    /// How many come before this one.
+    /// This node's position in `order`, where 0 campaigns first.
     place: usize,
 }
 
 impl Line {
-    /// `None` while no other one leads, and for a node that does not vote.
+    /// Computes the order from openraft's metrics. Returns `None` unless another node is the leader
+    /// and this node is a voter.
     fn of(metrics: &RaftMetrics<Types>) -> Option<Self> {
         let membership = metrics.membership_config.membership();
         let site = |id: u64| {
@@ -101,7 +110,8 @@ impl Line {
         Self::after(other, &voters, metrics.id)
     }
 
-    /// The line behind `leader`, as `us` stands in it. Each voter has its site.
+    /// Computes the order that follows `leader`, and the rank of `local_id` in it. `voters` pairs
+    /// each node ID with its site.
     fn after(leader: u64, voters: &[(u64, &str)], us: u64) -> Option<Self> {
         let lost = voters.iter().find(|(id, _)| *id == leader);
         let is_beside = |site: &str| lost.is_some_and(|(_, of_leader)| *of_leader == site);
@@ -113,14 +123,15 @@ impl Line {
         Some(Self { order, place })
     }
 
-    /// Those whose votes it would ask for.
+    /// Returns the voters that this node would request votes from.
     fn others(&self) -> impl Iterator<Item = u64> {
         let line = self.order.iter().enumerate();
         let others = line.filter(move |(place, _)| *place != self.place);
         others.map(|(_, id)| *id)
     }
 
-    /// Whether a candidate finds no majority without this voter: those who come before it did not stand, so they are lost.
+    /// Returns true if `candidate` cannot win a majority without this voter. Voters ranked above
+    /// the candidate did not campaign, so they are assumed to be down.
     fn is_needed_by(&self, candidate: u64) -> bool {
         let before = self.order.iter().position(|id| *id == candidate);
         before.is_some_and(|before| {
@@ -137,7 +148,7 @@ mod tests {
     use crate::testing::Cluster;
 
     #[tokio::test(start_paused = true)]
-    async fn voters_that_may_stand_are_connected_to_each_other_before_their_leader_is_lost() {
+    async fn prioritized_voters_connect_to_each_other_before_leader_failure() {
         let cluster = Cluster::of_three().await;
         cluster.commit(b"one").await;
         let (leader, _) = cluster.leader().await;
@@ -151,19 +162,19 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_follow_a_lost_leader_in_the_order_of_their_ids() {
+    fn voters_succeed_the_leader_in_id_order() {
         let voters = [(1, "fra"), (2, "sha"), (3, "iad")];
         let place = |leader, us| Line::after(leader, &voters, us).map(|line| line.place);
         let line = |leader| [1, 2, 3].map(|us| place(leader, us));
         assert_eq!(line(1), [None, Some(0), Some(1)]);
         assert_eq!(line(2), [Some(1), None, Some(0)]);
         assert_eq!(line(3), [Some(0), Some(1), None]);
-        assert_eq!(place(1, 4), None, "a learner");
-        assert_eq!(place(9, 2), Some(1), "it was removed");
+        assert_eq!(place(1, 4), None, "a learner has no rank");
+        assert_eq!(place(9, 2), Some(1), "the leader was removed from the voters");
     }
 
     #[test]
-    fn another_voter_at_the_site_of_a_lost_leader_follows_it_first() {
+    fn voter_at_the_failed_leaders_site_campaigns_first() {
         let voters = [(1, "fra"), (2, "sha"), (3, "iad"), (4, "fra"), (5, "sha")];
         let place = |leader, us| Line::after(leader, &voters, us).map(|line| line.place);
         let line = |leader| [1, 2, 3, 4, 5].map(|us| place(leader, us));
@@ -173,14 +184,14 @@ mod tests {
     }
 
     #[test]
-    fn a_candidate_needs_every_voter_once_so_many_are_lost_that_all_others_must_agree() {
+    fn candidate_needs_every_voter_when_only_a_bare_majority_remains() {
         let three = [(1, "fra"), (2, "sha"), (3, "iad")];
         let line = Line::after(1, &three, 3).unwrap();
         assert!(line.is_needed_by(2));
         let five = [(1, "fra"), (2, "sha"), (3, "iad"), (4, "fra"), (5, "sha")];
         let line = Line::after(1, &five, 3).unwrap();
-        assert!(!line.is_needed_by(4), "three others are there");
-        assert!(line.is_needed_by(2), "the home is lost with both its votes");
-        assert!(!line.is_needed_by(9), "it does not vote");
+        assert!(!line.is_needed_by(4), "three other voters remain");
+        assert!(line.is_needed_by(2), "the leader's site lost both of its voters");
+        assert!(!line.is_needed_by(9), "the candidate is not a voter");
     }
 }

@@ -1,6 +1,6 @@
-//! openraft's own suite over our log and replica.
-//! Promise: what openraft asks of a storage holds on a memory disk.
-//! Not here: several nodes (`cluster_test`).
+//! Runs openraft's storage test suite against `Log` and `Replica` on an in-memory disk.
+//!
+//! Multi-node tests are in `cluster_test`.
 
 use std::path::Path;
 

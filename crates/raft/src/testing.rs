@@ -1,6 +1,7 @@
-//! What the tests of this crate share: a machine that counts, nodes on a memory network.
-//! Promise: nothing here waits without a bound, and time is tokio's.
-//! Not here: the claims (`cluster_test`, `suite_test`, `transport_test`).
+//! Test fixtures: a recording state machine and a cluster of nodes on an in-memory network.
+//!
+//! Every wait is bounded and uses Tokio time. The tests themselves are in `cluster_test`,
+//! `suite_test` and `transport_test`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,18 +26,18 @@ use tonic::transport::server::Connected;
 use crate::transport::Lane;
 use crate::{Directory, GroupHandle, GroupOptions, GroupSpec, Host, Identity, Member, Profile};
 
-/// The group that the tests run.
+/// The ID of the group that the tests run.
 pub(crate) const GROUP: GroupId = GroupId(7);
-/// Longest wait for anything, in tokio's time.
+/// The timeout for every wait in the tests, in Tokio time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A machine that keeps every command, and panics at one.
+/// A state machine that records every command and panics on `POISON`.
 #[derive(Default)]
 pub(crate) struct Ledger {
     pub(crate) kept: Arc<Mutex<Vec<Bytes>>>,
 }
 
-/// The command at which a `Ledger` panics.
+/// The command that makes a `RecordingMachine` panic.
 pub(crate) const POISON: &[u8] = b"poison";
 
 impl Machine for Ledger {
@@ -93,7 +94,7 @@ impl Frozen for FrozenLedger {
     }
 }
 
-/// A connection as tonic's server takes it.
+/// Adapts an accepted connection for tonic's server.
 pub(crate) struct Accepted(BoxConn);
 
 impl Connected for Accepted {
@@ -143,14 +144,14 @@ fn connections(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<Acc
     })
 }
 
-/// Serves a host's peers at its port.
+/// Listens on `port` and serves the host's Raft service.
 pub(crate) async fn listen(host: &Host, port: u16) -> Task<()> {
     let network = &host.transport.env.network;
     let listening = network.listen(([127, 0, 0, 1], port).into());
     serve(host, listening.await.unwrap())
 }
 
-/// Serves a host's peers at a port that is open.
+/// Serves the host's Raft service on an existing listener.
 pub(crate) fn serve(host: &Host, listener: Box<dyn Listener>) -> Task<()> {
     let service = host.service();
     let serving = async move {
@@ -175,7 +176,7 @@ pub(crate) fn port(node: u64) -> u16 {
     9_000 + u16::try_from(node).unwrap()
 }
 
-/// A node with one group.
+/// A test node that runs one group.
 pub(crate) struct Node {
     pub(crate) group: GroupHandle<Ledger>,
     pub(crate) kept: Arc<Mutex<Vec<Bytes>>>,
@@ -184,7 +185,7 @@ pub(crate) struct Node {
     server: Task<()>,
 }
 
-/// Nodes that share a network; each has a disk that outlives it.
+/// Test nodes that share a network. Each node's disk persists across restarts.
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) options: GroupOptions,
@@ -204,7 +205,7 @@ impl Cluster {
         }
     }
 
-    /// Three running voters.
+    /// Starts a cluster of three voters.
     pub(crate) async fn of_three() -> Self {
         Self::of_three_with(GroupOptions::default()).await
     }
@@ -213,7 +214,7 @@ impl Cluster {
         Self::of(3, options).await
     }
 
-    /// So many running voters.
+    /// Starts a cluster with the given number of voters.
     pub(crate) async fn of(voters: u64, options: GroupOptions) -> Self {
         let mut cluster = Self::new();
         cluster.options = options;
@@ -234,7 +235,7 @@ impl Cluster {
         }
     }
 
-    /// Starts node `id` from what its disk holds.
+    /// Starts node `id` from the contents of its disk.
     pub(crate) async fn start(&mut self, id: u64) {
         let env = self.env(id);
         self.directory.set(id, format!("127.0.0.1:{}", port(id)));
@@ -266,7 +267,7 @@ impl Cluster {
         self.nodes.insert(id, node);
     }
 
-    /// Ends node `id` as a loss of power would: what was not synced is gone.
+    /// Simulates a power loss on node `id`, discarding unsynced writes.
     pub(crate) async fn kill(&mut self, id: u64) {
         let node = self.nodes.remove(&id).unwrap();
         let survivor = self.disks[&id].crash(&Unsynced::Lost);
@@ -274,20 +275,20 @@ impl Cluster {
         node.host.stop();
         node.group.shutdown().await;
         node.server.abort();
-        // The port is free once the task is gone.
+        // The port is released once the task has exited.
         let _ = node.server.await;
     }
 
-    /// Whether node `from` could ask node `to` for its vote now, without connecting first.
+    /// Returns true if node `from` already has a connection for sending vote requests to node `to`.
     pub(crate) async fn is_connected(&self, from: u64, to: u64) -> bool {
         let link = self.nodes[&from].host.transport.link(to, Lane::Signal);
         link.conn(Instant::now()).await.is_ok()
     }
 
-    /// Asks node `id` whether it would vote for a candidate that has nothing in its log.
+    /// Sends node `id` a pre-vote from a candidate with an empty log.
     pub(crate) async fn ask_without_log(&self, id: u64, candidate: u64, term: u64) {
         let transport = &self.nodes[&id].host.transport;
-        let group = transport.group(GROUP.0).expect("it is served");
+        let group = transport.group(GROUP.0).expect("the group is registered");
         let vote = pb::Vote {
             term,
             node: candidate,
@@ -301,7 +302,7 @@ impl Cluster {
         group.pre_vote(call).await;
     }
 
-    /// The node that leads, once one does, and its term.
+    /// Waits for a leader and returns its node ID and term.
     pub(crate) async fn leader(&self) -> (u64, u64) {
         let waiting = self.nodes.iter().map(|(id, node)| {
             let mut leadership = node.group.leadership();
@@ -313,11 +314,11 @@ impl Cluster {
         let first = futures::future::select_all(waiting);
         tokio::time::timeout(PATIENCE, first)
             .await
-            .expect("nobody leads")
+            .expect("no leader was elected")
             .0
     }
 
-    /// Proposes on whoever leads until it is committed.
+    /// Proposes `command` to the current leader, retrying until it commits, and returns its index.
     pub(crate) async fn commit(&self, command: &'static [u8]) -> u64 {
         let trying = async {
             loop {
@@ -331,7 +332,7 @@ impl Cluster {
         };
         tokio::time::timeout(PATIENCE, trying)
             .await
-            .expect("nothing commits")
+            .expect("the command did not commit")
     }
 
     /// Waits until node `id` has purged its log up to `index`.
@@ -344,7 +345,7 @@ impl Cluster {
         };
         tokio::time::timeout(PATIENCE, waiting)
             .await
-            .expect("it is not purged");
+            .expect("the log was not purged");
     }
 
     /// Waits until node `id` has applied `index`.
@@ -353,7 +354,7 @@ impl Cluster {
         let waiting = applied.wait_for(|applied| *applied >= index);
         let _ = tokio::time::timeout(PATIENCE, waiting)
             .await
-            .expect("it stays behind")
+            .expect("the entry was not applied")
             .unwrap();
     }
 
@@ -373,7 +374,7 @@ pub(crate) fn member(id: u64) -> Member {
     }
 }
 
-/// Waits until `leadership` is as wanted.
+/// Waits until the group's leadership satisfies `predicate`.
 pub(crate) async fn until(
     group: &GroupHandle<Ledger>,
     wanted: impl FnMut(&Leadership) -> bool,
@@ -382,6 +383,6 @@ pub(crate) async fn until(
     let waiting = leadership.wait_for(wanted);
     *tokio::time::timeout(PATIENCE, waiting)
         .await
-        .expect("in time")
+        .expect("leadership did not reach the expected state")
         .unwrap()
 }

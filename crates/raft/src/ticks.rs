@@ -1,7 +1,10 @@
-//! The runtime that openraft works on: tokio, with the ticks of all groups of a node at the same moments.
-//! Promise: a tick at which there is something to do is never early and at most `STEP` late; nothing else is delayed; nodes that
-//! begin together have moments of their own all the same.
-//! Why: each replica ticks some fifty times a second at a phase of its own, and an idle process paid mostly for waking up.
+//! The async runtime for openraft: Tokio, with the ticks of all groups on a node aligned.
+//!
+//! By default each replica ticks about 50 times per second at its own phase, and these wakeups
+//! dominate the CPU usage of an idle process. Aligning the ticks lets one wakeup serve all groups.
+//!
+//! A tick that has work to do is never early and at most `TICK_INTERVAL` late. Other timers are not
+//! delayed. Each node picks a random phase, so nodes that start together do not tick together.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,28 +16,29 @@ use parking_lot::Mutex;
 use runtime::Random;
 use tokio::sync::Notify;
 
-/// How far the moments at which replicas tick stand apart: about the shortest period of a tick, so that none is lost.
+/// The interval between aligned ticks. It is close to openraft's shortest tick period, so no tick
+/// is lost.
 const STEP: Duration = Duration::from_millis(20);
-/// For so long openraft gathers what a disk says it has written, by the same call as it waits for its next tick. A commit is not
-/// to wait for that.
+/// How long openraft batches disk write notifications. It uses the same `sleep_until` call as for
+/// ticks, but these sleeps must not be aligned because that would delay commits.
 const GATHERS: Duration = Duration::from_micros(1);
 
 tokio::task_local! {
-    /// How the replica ticks that a task works for. openraft makes its tasks without a word of whose they are, so that each has
-    /// it from the one that made it.
+    /// The ticker of the replica that the current task belongs to. openraft does not identify the
+    /// tasks that it spawns, so each task inherits this from its parent.
     static BEAT: Beat;
 }
 
-/// How a replica ticks.
+/// Schedules the ticks of one replica.
 #[derive(Debug, Clone)]
 struct Beat {
-    /// From when the moments of its node are counted.
+    /// The instant from which the node's aligned ticks are counted.
     origin: TokioInstant,
     rest: Arc<Rest>,
 }
 
 impl Beat {
-    /// Ends at the first moment of the node from `due` on at which the replica does not rest.
+    /// Waits for the first aligned tick at or after `due` at which ticks are not paused.
     async fn tick(self, mut due: TokioInstant) {
         loop {
             TokioRuntime::sleep_until(aligned(due, self.origin)).await;
@@ -50,8 +54,10 @@ impl Beat {
     }
 }
 
-/// When a replica has nothing to do at its ticks: it has just heard the leader that it follows. A follower looks at a tick
-/// whether it has to stand for election, and no time-out for that is as short as the time from one heartbeat to the next.
+/// Pauses a follower's ticks just after it receives a heartbeat.
+///
+/// A follower uses ticks only to check its election timeout, which is always longer than one
+/// heartbeat interval.
 #[derive(Debug, Default)]
 pub(crate) struct Rest {
     until: Mutex<Option<TokioInstant>>,
@@ -59,40 +65,41 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    /// The replica rests for so long from now on.
+    /// Pauses ticks for `duration`, starting now.
     pub(crate) fn begin(&self, lasts: Duration) {
         *self.until.lock() = Some(TokioInstant::now() + lasts);
     }
 
-    /// The replica leads: its heartbeats are sent at ticks.
+    /// Resumes ticks. Called when the replica becomes leader, because ticks drive its heartbeats.
     pub(crate) fn end(&self) {
         if self.until.lock().take().is_some() {
             self.over.notify_one();
         }
     }
 
-    /// Until when it rests, if it does.
+    /// Returns when the pause ends, or `None` if ticks are not paused.
     fn until(&self) -> Option<TokioInstant> {
         let until = *self.until.lock();
         until.filter(|until| *until > TokioInstant::now())
     }
 }
 
-/// The moments at which all replicas of one node tick.
+/// The tick schedule shared by all replicas on a node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Moments {
     origin: TokioInstant,
 }
 
 impl Moments {
-    /// Those of a node that begins now, at a phase that it draws.
+    /// Creates a schedule that starts now, with a random phase.
     pub(crate) fn draw(random: &Random) -> Self {
         let phase = random.below(u64::try_from(STEP.as_micros()).unwrap_or(0));
         let origin = TokioInstant::now() + Duration::from_micros(phase);
         Self { origin }
     }
 
-    /// Has openraft keep to these moments in all that it starts for a replica, but for those at which that one rests.
+    /// Runs `starting` so that every task openraft spawns from it follows this schedule, except
+    /// while `pause` is active.
     pub(crate) fn keep<F: Future>(
         self,
         rest: Arc<Rest>,
@@ -103,7 +110,7 @@ impl Moments {
     }
 }
 
-/// `deadline`, put off to the next of the common moments after `origin`.
+/// Rounds `deadline` up to the next multiple of `TICK_INTERVAL` after `origin`.
 fn aligned(deadline: TokioInstant, origin: TokioInstant) -> TokioInstant {
     let since = deadline.saturating_duration_since(origin);
     let over = since.as_micros() % STEP.as_micros();
@@ -115,7 +122,7 @@ fn aligned(deadline: TokioInstant, origin: TokioInstant) -> TokioInstant {
     }
 }
 
-/// Tokio, with `sleep_until` on common moments: openraft sleeps so for its ticks.
+/// A Tokio runtime adapter that aligns `sleep_until`, which openraft uses for its ticks.
 #[derive(Debug)]
 pub struct Ticking(TokioRuntime);
 
@@ -138,7 +145,7 @@ impl AsyncRuntime for Ticking {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Whoever starts a replica without a node has moments of its own.
+        // A replica started without a `Host` gets its own schedule.
         let beat = BEAT.try_with(Beat::clone).unwrap_or_else(|_| Beat {
             origin: TokioInstant::now(),
             rest: Arc::default(),
@@ -201,9 +208,9 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn groups_of_a_node_tick_together_and_nodes_that_begin_together_do_not() {
+    async fn ticks_align_within_a_node_but_not_across_nodes() {
         let begun = TokioInstant::now();
-        // When a tick comes that is due after so long, within the steps of its node.
+        // Returns the phase, within the tick interval, at which a tick due after `due_ms` fires.
         let tick = |moments: Moments, due_ms: u64| {
             let due = begun + Duration::from_millis(due_ms);
             moments.keep(Arc::default(), async move {
@@ -224,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_replica_that_rests_has_no_tick_before_that_is_over_or_it_leads() {
+    async fn paused_replica_does_not_tick_until_pause_ends_or_it_leads() {
         let (begun, rest) = (TokioInstant::now(), Arc::<Rest>::default());
         let moments = Moments { origin: begun };
         let tick = |due_ms: u64| {
@@ -243,11 +250,11 @@ mod tests {
             rest.end();
         };
         assert_eq!(tokio::join!(tick(140), leads).0, 160);
-        assert_eq!(tick(180).await, 180, "a leader does not rest");
+        assert_eq!(tick(180).await, 180, "a leader's ticks are not paused");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_the_disk_has_written_is_told_without_waiting_for_a_tick() {
+    async fn disk_write_notifications_do_not_wait_for_a_tick() {
         for seed in 0..8 {
             let gathering = async {
                 tokio::time::sleep(2 * STEP).await;
@@ -262,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_is_put_off_to_the_next_common_moment_and_never_brought_forward() {
+    fn tick_is_rounded_up_to_the_next_interval() {
         let origin = TokioInstant::now();
         let at = |micros| origin + Duration::from_micros(micros);
         assert_eq!(aligned(at(0), origin), at(0));

@@ -1,7 +1,8 @@
-//! The types that openraft is instantiated with.
-//! Promise: the body of an entry is encoded once, when it is proposed, and the same bytes go to
-//! the log, to the followers and back to the machine.
-//! Not here: conversion from and to frames (`wire`), storage (`log`).
+//! The type configuration for openraft.
+//!
+//! An entry's body is serialized once, when it is proposed. The same bytes are then written to the
+//! log, sent to followers and passed to the state machine. Protobuf conversions are in `wire`, and
+//! storage is in `log`.
 
 use std::fmt;
 
@@ -17,32 +18,32 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::untyped::AnyReply;
 use crate::wire;
 
-/// A leader: one node in one term. Ordered by term, then by node, so that a term may see a
-/// second leader with a higher node id, as openraft's default mode allows.
+/// Identifies a leader by term and node ID, and is ordered the same way. openraft's default mode
+/// allows a node with a higher ID to replace the leader within a term.
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
-/// The place of an entry in a log.
+/// Identifies a log entry by its leader and index.
 pub(crate) type LogId = openraft::LogId<LeaderId>;
-/// A vote.
+/// A Raft vote.
 pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
-/// The members of a group.
+/// The voters and learners of a group.
 pub(crate) type Membership = openraft::Membership<u64, Member>;
-/// The members of a group with the entry that made them so.
+/// A group's membership together with the ID of the entry that set it.
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
-/// What a snapshot holds.
+/// A snapshot's last log ID and membership.
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
 /// One log entry.
 pub(crate) type Entry = openraft::impls::Entry<LeaderId, Body>;
 
-/// What a member of a group is called; its address is in the directory, not in the log.
+/// Describes a member of a group. Its address is kept in the `Directory`, not in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
-    /// The node's name, for people.
+    /// The node's human-readable name.
     pub name: String,
-    /// The site that it stands in.
+    /// The site where the node is located.
     pub site: String,
 }
 
-/// openraft's type configuration, one for all machines.
+/// openraft's type configuration, shared by all state machine types.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types;
 
@@ -68,12 +69,12 @@ impl RaftTypeConfig for Types {
     type ErrorSource = openraft::AnyError;
 }
 
-/// What is proposed, on its way into the log. It prints a command's length, never its text.
+/// A proposed log entry. Formatting it prints a command's length, never its contents.
 #[derive(Clone, PartialEq)]
 pub enum Command {
-    /// A command for the machine.
+    /// A serialized command for the state machine.
     Machine(Bytes),
-    /// An entry that is to be passed over.
+    /// A skip marker for an earlier entry.
     Skip(pb::Skip),
 }
 
@@ -81,7 +82,7 @@ impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Machine(bytes) => write!(f, "command of {} bytes", bytes.len()),
-            Self::Skip(skip) => write!(f, "skip of {}", skip.index),
+            Self::Skip(skip) => write!(f, "skip marker for entry {}", skip.index),
         }
     }
 }
@@ -97,29 +98,29 @@ const TAG_COMMAND: u8 = 0x0a;
 /// First byte of an encoded `EntryBody` that holds a membership: field 2, length-delimited.
 const TAG_MEMBERSHIP: u8 = 0x12;
 
-/// First byte of an encoded `EntryBody` that holds a skip: field 3, length-delimited.
+/// First byte of an encoded `EntryBody` that holds a skip marker: field 3, length-delimited.
 const TAG_SKIP: u8 = 0x1a;
 
-/// The encoded `EntryBody` of an entry. Empty for the mark of a new leader.
+/// The encoded `EntryBody` of a log entry. Empty for the no-op entry that a new leader appends.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Body(Bytes);
 
-/// A stored or received body that this version cannot read.
+/// The error for a stored or received entry body that this version cannot decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the body of an entry cannot be read: {reason}")]
+#[error("failed to decode an entry body: {reason}")]
 pub(crate) struct BadBody {
     reason: String,
 }
 
 impl Body {
-    /// Takes bytes from the log or from a peer.
+    /// Validates and wraps bytes read from the log or received from a peer.
     pub(crate) fn from_encoded(bytes: Bytes) -> Result<Self, BadBody> {
         match bytes.first() {
             None => Ok(Self(bytes)),
             Some(&TAG_COMMAND) => match command_of(&bytes) {
                 Some(_) => Ok(Self(bytes)),
                 None => Err(BadBody {
-                    reason: "a command is cut short".to_owned(),
+                    reason: "truncated command".to_owned(),
                 }),
             },
             Some(&TAG_MEMBERSHIP) => match membership_of(&bytes) {
@@ -129,7 +130,7 @@ impl Body {
             Some(&TAG_SKIP) => match skip_of(&bytes) {
                 Some(_) => Ok(Self(bytes)),
                 None => Err(BadBody {
-                    reason: "a skip is cut short".to_owned(),
+                    reason: "truncated skip marker".to_owned(),
                 }),
             },
             Some(tag) => Err(BadBody {
@@ -138,23 +139,23 @@ impl Body {
         }
     }
 
-    /// The encoded form, as it is stored and sent.
+    /// Returns the encoded bytes, as they are stored and sent.
     pub(crate) fn encoded(&self) -> &Bytes {
         &self.0
     }
 
-    /// The command, if the entry holds one.
+    /// Returns the state machine command, if the entry contains one.
     pub(crate) fn command(&self) -> Option<&[u8]> {
         command_of(&self.0)
     }
 
-    /// The word that an entry is to be passed over, if this entry holds one.
+    /// Returns the skip marker, if the entry contains one.
     pub(crate) fn skip(&self) -> Option<pb::Skip> {
         skip_of(&self.0)
     }
 }
 
-/// The command inside an entry's body as the log has it, if it holds one.
+/// Returns the state machine command in an encoded entry body, if it contains one.
 pub fn command_of(bytes: &[u8]) -> Option<&[u8]> {
     let mut rest = bytes;
     if !rest.has_remaining() || rest.get_u8() != TAG_COMMAND {
@@ -165,7 +166,7 @@ pub fn command_of(bytes: &[u8]) -> Option<&[u8]> {
     (rest.len() == length).then_some(rest)
 }
 
-/// The skip inside an encoded body.
+/// Decodes the skip marker in an encoded entry body, if it contains one.
 fn skip_of(bytes: &Bytes) -> Option<pb::Skip> {
     if bytes.first() != Some(&TAG_SKIP) {
         return None;
@@ -176,14 +177,14 @@ fn skip_of(bytes: &Bytes) -> Option<pb::Skip> {
     }
 }
 
-/// The membership inside an encoded body.
+/// Decodes the membership in an encoded entry body.
 fn membership_of(bytes: &Bytes) -> Result<Membership, String> {
     let body = pb::EntryBody::decode(bytes.clone()).map_err(|error| error.to_string())?;
     match body.kind {
         Some(pb::entry_body::Kind::Membership(membership)) => {
             wire::membership_from(membership).map_err(|error| error.to_string())
         }
-        _ => Err("no membership in it".to_owned()),
+        _ => Err("the entry contains no membership".to_owned()),
     }
 }
 
@@ -234,19 +235,19 @@ impl RaftPayload for Body {
         if self.0.first() != Some(&TAG_MEMBERSHIP) {
             return None;
         }
-        Some(membership_of(&self.0).expect("from_encoded and with_membership checked it"))
+        Some(membership_of(&self.0).expect("validated by from_encoded or with_membership"))
     }
 }
 
-/// Carries the answer to a proposal back, and with it the proposal's place among those under
-/// way: the place is given up when openraft is done with the entry, not when the caller is.
+/// Delivers the result of a proposal and holds its in-flight permit. The permit is released when
+/// openraft finishes with the entry, even if the caller stops waiting earlier.
 pub struct Ticket<T> {
     answer: oneshot::Sender<T>,
     _place: OwnedSemaphorePermit,
 }
 
 impl<T> Ticket<T> {
-    /// A ticket that holds `place`, and where its answer arrives.
+    /// Creates a responder that holds `permit`, and the receiver for its result.
     pub(crate) fn new(place: OwnedSemaphorePermit) -> (Self, oneshot::Receiver<T>) {
         let (answer, arrives) = oneshot::channel();
         (
@@ -263,7 +264,7 @@ impl<T: Send + 'static> Responder<Types, T> for Ticket<T> {
     fn on_commit(&mut self, _log_id: LogIdOf<Types>) {}
 
     fn on_complete(self, result: T) {
-        // The caller may have given up; then nobody waits for the answer.
+        // The caller may have stopped waiting, in which case the result is discarded.
         let _ = self.answer.send(result);
     }
 }

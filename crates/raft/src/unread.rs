@@ -1,9 +1,11 @@
-//! What a replica reads from a disk that fails to read.
-//! Promise: such a disk costs the time until it gives what is asked for, never the replica or its vote; an operator hears of
-//! it, and a leader that stands still for it hands over.
-//! Not here: what a node does that cannot read its disk when it starts: it does not start, and says why.
+//! Retries failed disk reads for a running replica.
 //!
-//! openraft ends a replica for good, its vote included, when a read fails.
+//! openraft permanently stops a replica, including its voting, when a read returns an error. This
+//! module retries instead, so a failing disk only causes a delay. The failure is reported to the
+//! operator, and a leader that is blocked by it transfers leadership.
+//!
+//! Reads are not retried during startup. A node that cannot read its disk then fails to start and
+//! reports why.
 
 use std::io;
 use std::sync::Arc;
@@ -16,23 +18,25 @@ use tokio::time::Instant;
 
 use crate::replica::{MetricsOf, Shared};
 
-/// Pause before a disk is asked again for what it did not give.
+/// The delay before retrying a failed read.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A read that failed so lately is still tried: between two tries lie a pause and a round trip.
+/// A read that failed within this time counts as still failing. Retries are one delay plus one
+/// round trip apart.
 const LASTS: Duration = Duration::from_secs(3);
-/// More than any log holds, and so far from the end of its range that nothing is ever added up to that.
+/// A byte count larger than any log, yet far enough below `u64::MAX` that adding to it cannot
+/// overflow.
 const ANY_LOG_BYTES: u64 = u64::MAX / 2;
 
-/// For whom something is read.
+/// The consumer that a disk read is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum For {
-    /// The machine here: nothing is applied until it has it.
+    /// The local state machine, which cannot apply entries until the read succeeds.
     Machine,
-    /// A follower that lacks it.
+    /// A follower that needs the data to catch up.
     Follower,
 }
 
-/// A read that failed last.
+/// The most recent failed read.
 pub(crate) struct Unread {
     at: Instant,
     reason: Arc<str>,
@@ -45,10 +49,11 @@ impl Unread {
 }
 
 impl Shared {
-    /// Takes note of a read that failed, and waits until it may be tried again.
+    /// Records a failed read and waits until it can be retried.
     ///
     /// # Errors
-    /// With `error` while the replica starts, and when it has ended: nobody waits for it then.
+    /// Returns `error` if the replica is starting or has stopped, because reads are not retried
+    /// then.
     pub(crate) async fn wait_for_disk(&self, whom: For, error: io::Error) -> io::Result<()> {
         if !self.is_running() {
             return Err(error);
@@ -59,34 +64,36 @@ impl Shared {
         };
         let before = self.unread.lock().insert(whom, failed);
         if before.is_none_or(|before| !before.lasts()) {
-            tracing::error!(%error, "the disk does not give a replica what it asks for; it is asked again");
+            tracing::error!(%error, "a replica's disk read failed; retrying");
         }
         tokio::time::sleep(PAUSE).await;
         Ok(())
     }
 
-    /// Takes note that the machine has what it waited for.
+    /// Records that the state machine's read has succeeded.
     pub(crate) fn goes_on(&self) {
         self.unread.lock().remove(&For::Machine);
     }
 
-    /// What the disk does not give, in its words.
+    /// Returns the error message of a disk read that is still failing, if any.
     pub(crate) fn unread(&self) -> Option<Arc<str>> {
         let unread = self.unread.lock();
         let mut lasting = unread.values().filter(|unread| unread.lasts());
         lasting.next().map(|unread| Arc::clone(&unread.reason))
     }
 
-    /// Whether the machine waits for its disk, and answers nothing meanwhile.
+    /// Returns true if the state machine is blocked on a failing disk read.
     pub(crate) fn machine_waits(&self) -> bool {
         self.unread.lock().contains_key(&For::Machine)
     }
 
-    /// What the machine answers. Whoever asks for a snapshot holds the right to encode one, for which all groups of the node
-    /// wait: a machine that waits for its disk must not keep it.
+    /// Awaits a state machine operation, unless the state machine is blocked on its disk.
+    ///
+    /// A snapshot holds the snapshot permit that all groups on the node share, so it must not wait
+    /// for a blocked state machine.
     ///
     /// # Errors
-    /// When the machine waits for its disk, or begins to.
+    /// Fails if the state machine is or becomes blocked on a disk read.
     pub(crate) async fn unless_machine_waits<T>(
         &self,
         answering: impl Future<Output = T>,
@@ -98,22 +105,24 @@ impl Shared {
         };
         tokio::select! {
             biased;
-            () = waiting => Err(io::Error::other("the machine waits for its disk")),
+            () = waiting => Err(io::Error::other("the state machine is blocked on a failing disk read")),
             answer = answering => Ok(answer),
         }
     }
 
-    /// Whether nothing is applied here: the replica is halted, or waits for its disk.
+    /// Returns true if the replica cannot apply entries, because it is halted or blocked on its
+    /// disk.
     pub(crate) fn stands_still(&self) -> bool {
         self.halted().is_some() || self.machine_waits()
     }
 
-    /// The replica is to end: nothing is waited for any more. openraft's core may itself wait for the machine.
+    /// Marks the replica as shutting down, which stops read retries. openraft's core task may
+    /// itself be waiting for the state machine.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Relaxed);
     }
 
-    /// The snapshot on disk cannot be read: another one is due, of what the machine has in memory.
+    /// Requests a new snapshot of the in-memory state, because the one on disk is unreadable.
     pub(crate) fn want_snapshot(&self) {
         self.unsnapped_bytes
             .fetch_max(ANY_LOG_BYTES, Ordering::Relaxed);
@@ -125,7 +134,7 @@ impl Shared {
     }
 }
 
-/// Whether a read of the log failed for its disk: it could not read, or gave something else than was written.
+/// Returns true if a log read failed because of the disk: an I/O error or corrupt data.
 pub(crate) fn is_of_disk(error: &io::Error) -> bool {
     let cause = error.get_ref();
     let cause = cause.and_then(|cause| cause.downcast_ref::<WalError>());

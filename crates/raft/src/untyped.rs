@@ -1,6 +1,7 @@
-//! Machines and replies without their types.
-//! Promise: openraft is instantiated once, for every machine there is: it is the largest part of what a node compiles.
-//! Not here: giving a reply its type back (`group`).
+//! Type erasure for state machines and their replies.
+//!
+//! openraft is the largest part of a node's build, so it is instantiated once for all state machine
+//! types. `GroupHandle` restores the reply type.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -8,12 +9,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ports::{Frozen, LogChain, Machine, Position, RestoreError};
 
-/// What some machine replied.
+/// A type-erased state machine reply.
 pub(crate) type AnyReply = Box<dyn Any + Send + Sync>;
-/// Some machine.
+/// A type-erased state machine.
 pub(crate) type AnyMachine = Box<dyn Machine<Reply = AnyReply>>;
 
-/// A machine whose replies have lost their type.
+/// Wraps a state machine and boxes its replies as `AnyReply`.
 pub(crate) struct Untyped<M>(pub(crate) M);
 
 impl<M: Machine> Machine for Untyped<M> {

@@ -1,7 +1,9 @@
-//! What a group does beside consensus: says who leads, snapshots in time, gets unstuck.
-//! Promise: leadership is claimed only after an entry of this leader's term was applied here; one
-//! group of a node encodes at a time; a failed snapshot costs a retry, never the group.
-//! Not here: encoding (the machine), the file (`store`).
+//! Background tasks for a group: publishing leadership, taking snapshots and recovering from
+//! stalls.
+//!
+//! A node reports itself as leader only after it has applied an entry of its own term. Only one
+//! group per node serializes a snapshot at a time. A failed snapshot is retried and never stops the
+//! group. The state machine serializes snapshots, and `storage` writes the files.
 
 use std::io;
 use std::sync::Arc;
@@ -24,17 +26,18 @@ use crate::stall::{Remedy, Seen, Stall};
 use crate::transport::Transport;
 use crate::types::{LeaderId, Types};
 
-/// Pause after a snapshot failed, for instance because the disk is full.
+/// The delay before retrying a failed snapshot, for example after the disk was full.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
-/// A halted leader hands over at once, and again after this time if it leads anew: where every voter
-/// is halted, leadership would else move with each look, and no operator's word would find a leader.
+/// Minimum interval between leadership transfers by a halted leader. If every voter is halted,
+/// leadership would otherwise move at each check and a skip marker could never commit.
 const LEAVE_AGAIN: Duration = Duration::from_secs(10);
-/// The end of a log that is written once more is no longer than this: other groups wait behind it.
+/// Maximum size of a log tail that is rewritten to a newer segment, because other groups' writes
+/// wait behind it.
 const CARRIED_BYTES_MAX: usize = 4 << 20;
-/// How long openraft may take to note a snapshot that is already written.
+/// How long to wait for openraft to register a snapshot that has been written.
 const SNAPSHOT_NOTED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Says who leads, each time it changes, until the group stops.
+/// Publishes every leadership change until the group stops.
 pub(crate) async fn follow(
     raft: RaftOf,
     shared: Arc<Shared>,
@@ -88,17 +91,18 @@ pub(crate) async fn follow(
     });
 }
 
-/// Tells when leadership was taken over from somebody who had been heard.
+/// Detects when this replica takes over leadership from a leader that it was following.
 #[derive(Debug, Default)]
 struct Failovers {
     leads: bool,
-    /// The last word of an earlier leader that has been counted: one that leads again, without having
-    /// followed anybody in between, has taken over from nobody.
+    /// The last leader contact that was already counted. Reelection without following another
+    /// leader in between is not a failover.
     counted: Option<Instant>,
 }
 
 impl Failovers {
-    /// The last word of the earlier leader, when this replica has just taken over.
+    /// Returns the time of the last contact with the previous leader if this replica has just taken
+    /// over.
     fn step(&mut self, leads: bool, heard: Option<Instant>) -> Option<Instant> {
         let led = std::mem::replace(&mut self.leads, leads);
         let begins = leads && !led;
@@ -108,8 +112,8 @@ impl Failovers {
     }
 }
 
-/// The voter beside the leader that has most of its log, of those that answered a heartbeat within
-/// `lease`: to hand over to a silent one costs an election.
+/// Returns the most up-to-date other voter that responded to a heartbeat within `lease`. A transfer
+/// to an unresponsive voter would force an election.
 pub(crate) fn next_leader(
     metrics: &RaftMetrics<Types>,
     shared: &Shared,
@@ -118,7 +122,7 @@ pub(crate) fn next_leader(
     furthest(heirs(metrics, shared).into_iter(), lease)
 }
 
-/// Whether a voter beside the leader answered a heartbeat within `lease`.
+/// Returns true if `node` is another voter that responded to a heartbeat within `lease`.
 pub(crate) fn can_lead(
     metrics: &RaftMetrics<Types>,
     shared: &Shared,
@@ -130,7 +134,7 @@ pub(crate) fn can_lead(
     known.is_some_and(|heir| heir.silent_for <= lease)
 }
 
-/// The voters beside the leader.
+/// Returns the replication progress of the voters other than the leader.
 pub(crate) fn heirs(metrics: &RaftMetrics<Types>, shared: &Shared) -> Vec<Heir> {
     let (Some(replication), Some(acks)) = (&metrics.replication, &metrics.heartbeat) else {
         return Vec::new();
@@ -147,8 +151,8 @@ pub(crate) fn heirs(metrics: &RaftMetrics<Types>, shared: &Shared) -> Vec<Heir> 
     others.filter_map(heir).collect()
 }
 
-/// Whether another leader could commit: without a majority that stores what it is sent the next one is no better off. This one
-/// counts while its disk has room.
+/// Returns true if a majority of voters can store entries, so that a different leader could commit.
+/// This node counts only if its disk has space.
 fn others_could_commit(
     metrics: &RaftMetrics<Types>,
     shared: &Shared,
@@ -167,7 +171,7 @@ fn others_could_commit(
     })
 }
 
-/// A voter that could lead next.
+/// A voter that could receive leadership.
 pub(crate) struct Heir {
     pub(crate) node: u64,
     pub(crate) matched: u64,
@@ -181,7 +185,7 @@ fn furthest(heirs: impl Iterator<Item = Heir>, lease: Duration) -> Option<u64> {
         .map(|heir| heir.node)
 }
 
-/// The group's upkeep. Cheap to clone.
+/// Periodic maintenance for one group. Cheap to clone.
 pub(crate) struct Upkeep {
     raft: RaftOf,
     shared: Arc<Shared>,
@@ -232,7 +236,7 @@ impl Upkeep {
         }
     }
 
-    /// Looks after the group once per election time-out, until it stops.
+    /// Runs the maintenance checks once per election timeout until the group stops.
     pub(crate) async fn run(self) {
         let every = self.transport.identity.profile.election_max();
         let mut stall = Stall::new(every * 2);
@@ -256,16 +260,18 @@ impl Upkeep {
         }
     }
 
-    /// What a group holds that this node has left, or that nobody leads, keeps no other group's log on disk for ever.
+    /// Rewrites the log tails of groups that this node has left or that have no leader, so that
+    /// they do not pin shared log segments forever.
     fn carry_leftovers(&self, snapshots: &mut Snapshots) {
         let now = Instant::now();
         let long_due = 2 * self.segments_max;
-        // On a full disk it would take the room that is left for what is small.
+        // On a full disk, this would consume the space reserved for small writes.
         let has_room = *self.wal.health().borrow() == Health::Good;
         if snapshots.busy(now) || !has_room || self.wal.laggards(long_due).is_empty() {
             return;
         }
-        // One group of the node does it, and none while a snapshot is taken that may be the cure.
+        // Only one group on the node does this, and not during a snapshot, which may free the
+        // segments anyway.
         let Ok(right) = Arc::clone(&self.encoding).try_acquire_owned() else {
             return;
         };
@@ -273,7 +279,7 @@ impl Upkeep {
         let wal = self.wal.clone();
         let carrying = async move {
             if let Err(error) = wal.carry_laggards(long_due, CARRIED_BYTES_MAX).await {
-                tracing::warn!(%error, "an old end of a log stays where it is");
+                tracing::warn!(%error, "failed to move an old log tail to a newer segment");
             }
             drop(right);
         };
@@ -296,7 +302,8 @@ impl Upkeep {
         let remedy = stall.step(Instant::now(), seen);
         let has_room = !self.has_no_room();
         let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
-        // The log is that of all groups: one that has nothing under way knows it before its first entry is stuck.
+        // All groups share the log, so an idle group can detect full disks before its first entry
+        // gets stuck.
         let is_stuck =
             seen.leads_with_quorum && !has_room && !could_commit(!self.place.log.is_full());
         let waits = &self.shared.waits_for_room;
@@ -305,18 +312,18 @@ impl Upkeep {
             Remedy::None => {}
             Remedy::RebuildAppends => {
                 let group = &*self.place.name;
-                tracing::warn!(group, "commits stand still: new append streams");
+                tracing::warn!(group, "commits have stalled; reconnecting append streams");
                 self.transport.rebuild_appends();
             }
             Remedy::StepAside if could_commit(has_room) => {
-                self.step_aside(metrics, "commits stand still").await;
+                self.step_aside(metrics, "commits have stalled").await;
             }
             Remedy::StepAside => {}
         }
     }
 
-    /// Whether what is proposed now would wait until somebody makes room on the disks. A leader whose own disk alone is full
-    /// still commits by the others.
+    /// Returns true if a new proposal would block until disk space is freed. If only the leader's
+    /// disk is full, the other voters can still commit.
     pub(crate) fn waits_for_room(&self) -> bool {
         self.shared.waits_for_room.load(Ordering::Relaxed) && self.has_no_room()
     }
@@ -325,24 +332,24 @@ impl Upkeep {
         matches!(*self.wal.health().borrow(), Health::NoSpace { .. })
     }
 
-    /// A leader whose machine is broken, or waits for its disk, hands over.
+    /// Transfers leadership if the state machine is halted or blocked on its disk.
     async fn leave_when_halted(&self, metrics: &RaftMetrics<Types>, left_at: &mut Option<Instant>) {
         let leave = metrics.state.is_leader() && self.shared.stands_still();
         let lately = left_at.is_some_and(|at| at.elapsed() < LEAVE_AGAIN);
-        if leave && !lately && self.step_aside(metrics, "it applies nothing here").await {
+        if leave && !lately && self.step_aside(metrics, "the leader cannot apply entries").await {
             *left_at = Some(Instant::now());
         }
     }
 
-    /// Whether there was somebody to hand over to.
+    /// Transfers leadership to the best available voter. Returns false if there is none.
     async fn step_aside(&self, metrics: &RaftMetrics<Types>, reason: &str) -> bool {
         let lease = self.transport.identity.profile.election_max();
         let Some(to) = next_leader(metrics, &self.shared, lease) else {
             return false;
         };
         let group = &*self.place.name;
-        tracing::warn!(group, to, reason, "leadership is handed over");
-        // A core that has stopped leads nothing.
+        tracing::warn!(group, to, reason, "transferring leadership");
+        // An error means that openraft has stopped, so this node is no longer the leader anyway.
         let _ = self.raft.trigger().transfer_leader(to).await;
         true
     }
@@ -357,7 +364,7 @@ impl Upkeep {
         let taking = async move {
             if let Err(error) = upkeep.snapshot().await {
                 let group = &*upkeep.place.name;
-                tracing::warn!(group, reason = %error, "a snapshot failed; it is tried again");
+                tracing::warn!(group, reason = %error, "failed to take a snapshot; will retry");
             }
         };
         snapshots.under_way = Some(self.lane.spawn("raft-snapshot", taking).abort_on_drop());
@@ -373,14 +380,14 @@ impl Upkeep {
     fn is_laggard(&self) -> bool {
         let laggards = self.wal.laggards(self.segments_max);
         let applied = *self.shared.applied.borrow();
-        // What is not applied cannot be purged, whatever a snapshot holds.
+        // A snapshot helps only if the entries that pin the segments have been applied.
         laggards
             .iter()
             .any(|laggard| laggard.group == self.place.group && laggard.purge_to <= applied)
     }
 
-    /// Freezes, encodes, hands the result to openraft and purges the log behind it. After a
-    /// failure the next one is as due as this one was.
+    /// Captures and serializes the state, registers the snapshot with openraft and compacts the
+    /// log. If this fails, the snapshot remains due.
     pub(crate) async fn snapshot(&self) -> io::Result<()> {
         let due = self.shared.unsnapped_bytes.load(Ordering::Relaxed);
         let taken = self.take_snapshot().await;
@@ -398,7 +405,7 @@ impl Upkeep {
         let asked = Arc::new(());
         let is_asked = Arc::downgrade(&asked);
         let freezing = self.raft.with_state_machine(move |replica| {
-            // Nobody wants it any more once this has been given up.
+            // Skip the capture if the caller has already stopped waiting.
             let frozen = is_asked.upgrade().and_then(|_| replica.freeze());
             Box::pin(async move { frozen })
         });
@@ -408,7 +415,7 @@ impl Upkeep {
         };
         if frozen.chain.is_none() {
             return Err(io::Error::other(
-                "the log here has not written what is applied",
+                "the local log has not yet written the applied entries",
             ));
         }
         let Some(index) = frozen.meta.last_log_id.map(|id| id.index) else {
@@ -431,7 +438,7 @@ impl Upkeep {
                     .as_ref()
                     .is_some_and(|id| id.index >= index)
             },
-            "the snapshot is noted",
+            "the snapshot is registered",
         );
         noted.await.map_err(io::Error::other)?;
         if laggard {
@@ -445,7 +452,7 @@ impl Upkeep {
     }
 }
 
-/// Snapshots of one group, one at a time.
+/// Tracks a group's background snapshot task, of which at most one runs at a time.
 #[derive(Default)]
 struct Snapshots {
     under_way: Option<AbortOnDrop<()>>,
@@ -469,7 +476,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_furthest_of_those_that_answer_leads_next() {
+    fn most_up_to_date_responsive_voter_is_chosen() {
         let lease = Duration::from_millis(300);
         let heir = |(node, matched, silent_ms)| Heir {
             node,
@@ -481,16 +488,16 @@ mod tests {
         assert_eq!(
             choose(&[(2, 90, 10), (3, 100, 301)]),
             Some(2),
-            "3 is silent"
+            "node 3 is unresponsive"
         );
         assert_eq!(choose(&[(2, 90, 400), (3, 100, 301)]), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_take_over_is_counted_once_and_only_from_somebody_who_was_heard() {
+    async fn failover_is_counted_once_and_only_after_following_a_leader() {
         let mut failovers = Failovers::default();
         let first = Instant::now();
-        assert_eq!(failovers.step(true, None), None, "the first leader of all");
+        assert_eq!(failovers.step(true, None), None, "the first election is not a failover");
         assert_eq!(failovers.step(false, Some(first)), None);
         assert_eq!(failovers.step(true, Some(first)), Some(first));
         assert_eq!(failovers.step(true, Some(first)), None);
@@ -498,7 +505,7 @@ mod tests {
         assert_eq!(
             failovers.step(true, Some(first)),
             None,
-            "it followed nobody"
+            "reelection is not a failover"
         );
         let second = first + Duration::from_millis(5);
         failovers.step(false, Some(second));

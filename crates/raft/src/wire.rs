@@ -1,7 +1,8 @@
-//! openraft's types <-> the messages between replicas.
-//! Promise: what arrives is checked before openraft sees it; a missing field is an error, never a
-//! default.
-//! Not here: streams and calls (`transport`), what is stored around these messages (`log`).
+//! Converts between openraft's types and the protobuf messages exchanged by replicas.
+//!
+//! Incoming messages are validated before openraft sees them. A missing required field is an error
+//! and is never replaced by a default. Streams and calls are in `transport`, and storage is in
+//! `log`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +19,9 @@ use crate::types::{
     Body, Entry, LeaderId, LogId, Member, Membership, SnapshotMeta, StoredMembership, Types, Vote,
 };
 
-/// A message that does not say what it must.
+/// The error for a malformed message from a peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a message between replicas makes no sense: {what}")]
+#[error("invalid Raft message: {what}")]
 pub struct BadMessage {
     what: String,
 }
@@ -43,7 +44,7 @@ pub(crate) fn log_id_from(id: pb::LogId) -> LogId {
     log_id(id.term, id.leader_node, id.index)
 }
 
-/// A log id from its three numbers.
+/// Builds a log ID from its term, leader node ID and index.
 pub(crate) fn log_id(term: u64, leader_node: u64, index: u64) -> LogId {
     LogId::new(
         LeaderId {
@@ -54,7 +55,7 @@ pub(crate) fn log_id(term: u64, leader_node: u64, index: u64) -> LogId {
     )
 }
 
-/// The stored form of a vote, and its frame.
+/// Converts a vote to its protobuf form, which is used on disk and on the network.
 pub fn vote_to(vote: &Vote) -> pb::Vote {
     pb::Vote {
         term: vote.leader_id.term,
@@ -63,7 +64,7 @@ pub fn vote_to(vote: &Vote) -> pb::Vote {
     }
 }
 
-/// A vote.
+/// Converts a vote from its protobuf form.
 pub fn vote_from(vote: pb::Vote) -> Vote {
     Vote {
         leader_id: LeaderId {
@@ -76,7 +77,7 @@ pub fn vote_from(vote: pb::Vote) -> Vote {
 
 fn needed_vote(vote: Option<pb::Vote>) -> Result<Vote, BadMessage> {
     vote.map(vote_from)
-        .ok_or_else(|| BadMessage::new("no vote"))
+        .ok_or_else(|| BadMessage::new("missing vote"))
 }
 
 pub(crate) fn membership_to(membership: &Membership) -> pb::Membership {
@@ -124,7 +125,8 @@ pub(crate) fn membership_from(membership: pb::Membership) -> Result<Membership, 
     Membership::new(configs, members).map_err(|error| BadMessage::new(error.to_string()))
 }
 
-/// A header without the chain, which only the log knows.
+/// Converts snapshot metadata to its protobuf form. The hash chain is left empty because it comes
+/// from the log.
 pub fn meta_to(meta: &SnapshotMeta) -> pb::SnapshotMeta {
     pb::SnapshotMeta {
         last_log_id: meta.last_log_id.as_ref().map(log_id_to),
@@ -134,14 +136,14 @@ pub fn meta_to(meta: &SnapshotMeta) -> pb::SnapshotMeta {
     }
 }
 
-/// The header of a snapshot.
+/// Converts snapshot metadata from its protobuf form.
 ///
 /// # Errors
-/// When it has no membership, or one that cannot be.
+/// Fails if the membership is missing or invalid.
 pub fn meta_from(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, BadMessage> {
     let membership = meta
         .membership
-        .ok_or_else(|| BadMessage::new("no membership"))?;
+        .ok_or_else(|| BadMessage::new("missing membership"))?;
     let last_log_id = meta.last_log_id.map(log_id_from);
     next_index(last_log_id.as_ref())?;
     Ok(SnapshotMeta {
@@ -163,19 +165,19 @@ fn entry_to(entry: &Entry) -> pb::Entry {
 fn entry_from(entry: pb::Entry) -> Result<Entry, BadMessage> {
     let id = entry
         .log_id
-        .ok_or_else(|| BadMessage::new("an entry without a place"))?;
+        .ok_or_else(|| BadMessage::new("entry has no log ID"))?;
     let body =
         Body::from_encoded(entry.body).map_err(|error| BadMessage::new(error.to_string()))?;
     Ok(Entry::new(log_id_from(id), body))
 }
 
-/// The index behind an entry, which everything counts on.
+/// Returns the index after `last`, or an error if it would overflow.
 fn next_index(last: Option<&LogId>) -> Result<u64, BadMessage> {
     let next = last.map_or(Some(0), |last| last.index.checked_add(1));
-    next.ok_or_else(|| BadMessage::new("an entry behind which there is no place"))
+    next.ok_or_else(|| BadMessage::new("log index overflow"))
 }
 
-/// The frame of an append.
+/// Converts an append request to its protobuf form.
 pub fn append_to(call: &AppendEntriesRequest<Types>) -> pb::AppendCall {
     pb::AppendCall {
         vote: Some(vote_to(&call.vote)),
@@ -186,10 +188,10 @@ pub fn append_to(call: &AppendEntriesRequest<Types>) -> pb::AppendCall {
     }
 }
 
-/// An append, its entries checked one by one.
+/// Converts an append request from its protobuf form, validating each entry.
 ///
 /// # Errors
-/// When something is missing, an entry cannot be read, or there is a gap between them.
+/// Fails if a field is missing, an entry cannot be decoded, or the indexes are not contiguous.
 pub fn append_from(call: pb::AppendCall) -> Result<AppendEntriesRequest<Types>, BadMessage> {
     let entries: Vec<Entry> = call
         .entries
@@ -200,7 +202,7 @@ pub fn append_from(call: pb::AppendCall) -> Result<AppendEntriesRequest<Types>, 
     let mut next = next_index(prev_log_id.as_ref())?;
     for entry in &entries {
         if entry.log_id.index != next {
-            return Err(BadMessage::new("entries with a gap"));
+            return Err(BadMessage::new("entries are not contiguous"));
         }
         next = next_index(Some(&entry.log_id))?;
     }
@@ -212,7 +214,7 @@ pub fn append_from(call: pb::AppendCall) -> Result<AppendEntriesRequest<Types>, 
     })
 }
 
-/// The frame of an answer to an append.
+/// Converts an append response to its protobuf form.
 pub fn append_answer_to(answer: &StreamAppendResult<Types>) -> pb::AppendAnswer {
     use pb::append_answer::Outcome;
     let outcome = match answer {
@@ -229,10 +231,10 @@ pub fn append_answer_to(answer: &StreamAppendResult<Types>) -> pb::AppendAnswer 
     }
 }
 
-/// An answer to an append.
+/// Converts an append response from its protobuf form.
 ///
 /// # Errors
-/// When it says no outcome.
+/// Fails if the outcome is missing.
 pub fn append_answer_from(
     answer: pb::AppendAnswer,
 ) -> Result<StreamAppendResult<Types>, BadMessage> {
@@ -241,11 +243,11 @@ pub fn append_answer_from(
         Some(Outcome::Matched(matched)) => Ok(Ok(matched.log_id.map(log_id_from))),
         Some(Outcome::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(log_id_from(id)))),
         Some(Outcome::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote_from(vote)))),
-        None => Err(BadMessage::new("an append without an outcome")),
+        None => Err(BadMessage::new("append response has no outcome")),
     }
 }
 
-/// The answer to a single append in openraft's unary form.
+/// Converts a streaming append result to openraft's unary response type.
 pub(crate) fn unary_append_answer(
     answer: StreamAppendResult<Types>,
 ) -> AppendEntriesResponse<Types> {
@@ -256,7 +258,7 @@ pub(crate) fn unary_append_answer(
     }
 }
 
-/// The frame of a call for votes.
+/// Converts a vote request to its protobuf form.
 pub fn vote_call_to(call: &VoteRequest<Types>) -> pb::VoteCall {
     pb::VoteCall {
         vote: Some(vote_to(&call.vote)),
@@ -265,10 +267,10 @@ pub fn vote_call_to(call: &VoteRequest<Types>) -> pb::VoteCall {
     }
 }
 
-/// A call for votes.
+/// Converts a vote request from its protobuf form.
 ///
 /// # Errors
-/// When it has no vote.
+/// Fails if the vote is missing.
 pub fn vote_call_from(call: pb::VoteCall) -> Result<VoteRequest<Types>, BadMessage> {
     Ok(VoteRequest {
         vote: needed_vote(call.vote)?,
@@ -277,7 +279,7 @@ pub fn vote_call_from(call: pb::VoteCall) -> Result<VoteRequest<Types>, BadMessa
     })
 }
 
-/// The frame of an answer to a call for votes.
+/// Converts a vote response to its protobuf form.
 pub fn vote_answer_to(answer: &VoteResponse<Types>) -> pb::VoteAnswer {
     pb::VoteAnswer {
         vote: Some(vote_to(&answer.vote)),
@@ -286,10 +288,10 @@ pub fn vote_answer_to(answer: &VoteResponse<Types>) -> pb::VoteAnswer {
     }
 }
 
-/// An answer to a call for votes.
+/// Converts a vote response from its protobuf form.
 ///
 /// # Errors
-/// When it has no vote.
+/// Fails if the vote is missing.
 pub fn vote_answer_from(answer: pb::VoteAnswer) -> Result<VoteResponse<Types>, BadMessage> {
     Ok(VoteResponse {
         vote: needed_vote(answer.vote)?,
@@ -298,7 +300,7 @@ pub fn vote_answer_from(answer: pb::VoteAnswer) -> Result<VoteResponse<Types>, B
     })
 }
 
-/// The frame that hands the lead over.
+/// Converts a leadership transfer request to its protobuf form.
 pub fn transfer_to(call: &TransferLeaderRequest<Types>) -> pb::TransferCall {
     pb::TransferCall {
         from_leader: Some(vote_to(call.from_leader())),
@@ -307,10 +309,10 @@ pub fn transfer_to(call: &TransferLeaderRequest<Types>) -> pb::TransferCall {
     }
 }
 
-/// The lead handed over.
+/// Converts a leadership transfer request from its protobuf form.
 ///
 /// # Errors
-/// When it does not say who led.
+/// Fails if the current leader's vote is missing.
 pub fn transfer_from(call: pb::TransferCall) -> Result<TransferLeaderRequest<Types>, BadMessage> {
     Ok(TransferLeaderRequest::new(
         needed_vote(call.from_leader)?,
@@ -319,7 +321,7 @@ pub fn transfer_from(call: pb::TransferCall) -> Result<TransferLeaderRequest<Typ
     ))
 }
 
-/// The frame of an answer to a lead handed over.
+/// Converts a leadership transfer response to its protobuf form.
 pub fn transfer_answer_to(answer: &Result<(), TransferLeaderError<Types>>) -> pb::TransferAnswer {
     use pb::transfer_answer::Refusal;
     let refusal = match answer {
@@ -340,10 +342,10 @@ pub fn transfer_answer_to(answer: &Result<(), TransferLeaderError<Types>>) -> pb
     pb::TransferAnswer { refusal }
 }
 
-/// An answer to a lead handed over.
+/// Converts a leadership transfer response from its protobuf form.
 ///
 /// # Errors
-/// When a refusal does not say by which vote.
+/// Fails if a `VoteChanged` refusal is missing a vote.
 pub fn transfer_answer_from(
     answer: pb::TransferAnswer,
 ) -> Result<Result<(), TransferLeaderError<Types>>, BadMessage> {
@@ -385,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_at_the_last_index_there_is_is_refused_and_not_counted_over() {
+    fn append_that_would_overflow_the_index_is_rejected() {
         assert_eq!(append(u64::MAX - 2, &[u64::MAX - 1]), Ok(()));
         for (prev, entries) in [
             (u64::MAX, &[][..]),
@@ -397,17 +399,17 @@ mod tests {
     }
 
     #[test]
-    fn an_append_with_a_gap_is_refused() {
+    fn append_with_a_gap_is_rejected() {
         assert_eq!(append(6, &[7, 8]), Ok(()));
         assert_eq!(
             append(6, &[7, 9]),
-            Err(BadMessage::new("entries with a gap"))
+            Err(BadMessage::new("entries are not contiguous"))
         );
-        assert_eq!(append(6, &[6]), Err(BadMessage::new("entries with a gap")));
+        assert_eq!(append(6, &[6]), Err(BadMessage::new("entries are not contiguous")));
     }
 
     #[test]
-    fn a_snapshot_that_ends_at_the_last_index_there_is_is_refused() {
+    fn snapshot_at_the_maximum_index_is_rejected() {
         let meta = |index| pb::SnapshotMeta {
             last_log_id: id(index),
             membership: Some(pb::Membership::default()),

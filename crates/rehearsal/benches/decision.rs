@@ -1,10 +1,12 @@
-//! What one offer costs, by how many agents there are and how many wait; and what it costs to give another cell the cheapest of
-//! so many idle agents.
-//! Promise: each measured entry makes one agent ready, who is offered the head of the line in the same entry, or takes an
-//! agent's units for a claim; what becomes of either is not measured.
-//! Not here: the rest of a conversation's life (`domain`).
+//! Benchmarks the cost of making one offer, by number of agents and queue length, and the cost of
+//! reserving the cheapest idle agent for another cell.
 //!
-//! Goal with 1,000 agents and 10,000 waiting: 20 us for either, growing no faster than logarithmically.
+//! Each measured log entry either makes one agent ready, which offers them the head of the queue in
+//! the same entry, or reserves an agent's capacity for a remote agent request. The rest of a
+//! conversation's lifecycle is not measured here; see the `acd` crate.
+//!
+//! The target is 20 us for either operation with 1,000 agents and 10,000 waiting customers, growing
+//! no faster than logarithmically.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -31,16 +33,16 @@ mod picture;
 
 const AGENTS: [u32; 3] = [10, 100, 1_000];
 const WAITING: [u64; 4] = [10, 100, 1_000, 10_000];
-/// Offers of one batch at most.
+/// Maximum number of offers per batch.
 const BATCH_MAX: usize = 64;
 
-/// A cell in which nobody is ready and so many wait.
+/// A cell with a given number of waiting customers and no ready agents.
 struct Floor {
     cell: Cell,
     people: People,
     at_ms: u64,
     customers: u64,
-    /// The next agent who gets ready.
+    /// The index of the next agent to become ready.
     next: usize,
 }
 
@@ -74,7 +76,7 @@ impl Floor {
             let log_in = LogIn {
                 agent: agent.name.clone(),
                 request_id: floor.request(),
-                device: DeviceId::new("desk").expect("a name"),
+                device: DeviceId::new("desk").expect("the name is valid"),
                 session: None,
                 intent: off_duty(),
                 site: agent.site.clone(),
@@ -109,7 +111,7 @@ impl Floor {
         applied.reply.unwrap_or_else(|no| panic!("{no}"))
     }
 
-    /// Whoever was offered work takes it, ends it and is not ready any more.
+    /// Has the agent who received the offer accept it, close the conversation and become not ready.
     fn work(&mut self, events: &[Event]) {
         let made = events.iter().find_map(|event| match event {
             Event::OfferMade(made) => Some(made),
@@ -117,7 +119,7 @@ impl Floor {
         });
         let made = made.expect("each entry makes an offer");
         let found = self.cell.state().agent(&made.agent);
-        let session = found.and_then(|agent| agent.session).expect("logged in");
+        let session = found.and_then(|agent| agent.session).expect("the agent is logged in");
         let accept = Accept {
             request_id: self.request(),
             offer: OfferRef {
@@ -128,7 +130,7 @@ impl Floor {
             owner_epoch: made.owner_epoch,
         };
         let Done::Owned(owned) = self.log(Command::Accept(accept)) else {
-            panic!("not owned")
+            panic!("the accept did not assign the conversation")
         };
         let leaves = self.intent(&made.agent, off_duty());
         self.log(Command::SetNextStatus(leaves));
@@ -182,7 +184,8 @@ impl Floor {
         self.people.agents.len().min(BATCH_MAX)
     }
 
-    /// Entries that each make an agent ready; as many customers come as will leave the line.
+    /// Returns a batch of entries that each make one agent ready. First opens the same number of
+    /// conversations, so that the queue length stays constant.
     fn begins(&mut self) -> Vec<(LogIndex, Entry)> {
         self.at_ms += 60_000;
         while self
@@ -231,7 +234,7 @@ fn off_duty() -> Intent {
 #[allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "the picture is made of times that criterion keeps to itself"
+    reason = "the chart needs raw timings, which criterion does not expose"
 )]
 fn bench_offers(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("offer");
@@ -278,13 +281,13 @@ fn bench_offers(criterion: &mut Criterion) {
     picture::draw(&costs);
 }
 
-/// Agents of three tiers, who cost the more the later theirs is.
+/// Spreads the agents over three tiers, where higher tiers cost more.
 fn cost_apart(plan: &mut FloorPlan) {
     for (tier, agent) in [1, 2, 3].into_iter().cycle().zip(plan.agents.values_mut()) {
         agent.tier = tier;
     }
     let cost = |tier: u8| AgentCost {
-        agents: Expression::compile(&format!("tier == {tier}")).expect("a condition"),
+        agents: Expression::compile(&format!("tier == {tier}")).expect("the expression is valid"),
         ms: 5_000 * u64::from(tier),
     };
     for queue in plan.queues.values_mut() {
@@ -293,7 +296,7 @@ fn cost_apart(plan: &mut FloorPlan) {
 }
 
 impl Floor {
-    /// Another cell's question for an agent.
+    /// Builds a remote agent request from another cell.
     fn claim(&self, n: u64) -> Reserve {
         let contact = &self.people.contacts[0];
         let asking = CellId(2);
@@ -309,8 +312,8 @@ impl Floor {
                     cell: asking,
                     index: LogIndex(n),
                 },
-                queue: contact.queue.clone().expect("one is asked for"),
-                channel: ChannelId::new("web").expect("a name"),
+                queue: contact.queue.clone().expect("the contact specifies a queue"),
+                channel: ChannelId::new("web").expect("the name is valid"),
                 plan: PlanVersion(1),
                 widened: 0,
                 residency: Residency::default(),
@@ -323,7 +326,7 @@ impl Floor {
         }
     }
 
-    /// As many claims as one batch has, numbered from here on.
+    /// Returns one batch of remote agent requests, numbered from `from`.
     fn claims(&self, from: u64) -> Vec<(LogIndex, Entry)> {
         let claims = (0..self.batch()).zip(from..);
         let claims = claims.map(|(after, n)| self.entry(after, Command::Reserve(self.claim(n))));

@@ -1,5 +1,5 @@
-//! The benchmark of routing without the rest of the product: `routing AGENTS DAYS [FILE]` prints what `antiphon bench routing
-//! --output json` does.
+//! Runs the routing benchmark standalone. `routing AGENTS DAYS [FILE]` prints the same output as
+//! `antiphon bench routing --output json`.
 
 use std::error::Error;
 
@@ -11,7 +11,7 @@ use rehearsal::scenario::Scenario;
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [agents, days, file @ ..] = &args[..] else {
-        return Err("routing AGENTS DAYS [FILE]".into());
+        return Err("usage: routing AGENTS DAYS [FILE]".into());
     };
     let record = match file.first() {
         Some(file) => Days::read(&std::fs::read_to_string(file)?)?,

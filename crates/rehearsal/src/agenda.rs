@@ -1,15 +1,16 @@
-//! What is going to happen, in order of time.
-//! Promise: what is due at the same moment happens in the order in which it was noted.
-//! Not here: what happens then.
+//! The event queue of the discrete-event simulation.
+//!
+//! Events are ordered by time. Events due at the same time run in the order in which they were
+//! scheduled.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Things to come.
+/// A priority queue of future events.
 #[derive(Debug)]
 pub struct Agenda<T> {
     entries: BinaryHeap<Entry<T>>,
-    /// What was known in advance, the latest first.
+    /// Events scheduled in bulk before the run, sorted latest first.
     known: Vec<Entry<T>>,
     noted: u64,
 }
@@ -32,14 +33,14 @@ impl<T> Default for Agenda<T> {
 }
 
 impl<T> Agenda<T> {
-    /// Notes something for a time.
+    /// Schedules an event at `at_ms`.
     pub fn note(&mut self, at_ms: u64, what: T) {
         let entry = self.entry(at_ms, what);
         self.entries.push(entry);
     }
 
-    /// Notes what is known in advance, one after the other. It is put in order once: however much it is, what comes up later
-    /// is found among its like.
+    /// Schedules many events that are known in advance, in iteration order. They are sorted once
+    /// and kept out of the heap, so their number does not slow down later scheduling.
     pub fn know(&mut self, all: impl IntoIterator<Item = (u64, T)>) {
         for (at_ms, what) in all {
             let entry = self.entry(at_ms, what);
@@ -57,13 +58,13 @@ impl<T> Agenda<T> {
         }
     }
 
-    /// When the next thing is due.
+    /// Returns the time of the next event.
     pub fn next_ms(&self) -> Option<u64> {
         let next = self.known.last().max(self.entries.peek());
         next.map(|entry| entry.at_ms)
     }
 
-    /// The next thing, with its time.
+    /// Removes and returns the next event and its time.
     pub fn take(&mut self) -> Option<(u64, T)> {
         let next = match self.known.last() > self.entries.peek() {
             true => self.known.pop(),
@@ -79,7 +80,8 @@ impl<T> Entry<T> {
     }
 }
 
-/// A heap gives the greatest first, and a list its last: the earliest is the greatest.
+/// Reverses the order so that the earliest entry is the greatest. Both the max-heap and the sorted
+/// vector then pop it first.
 impl<T> Ord for Entry<T> {
     fn cmp(&self, other: &Self) -> Ordering {
         other.key().cmp(&self.key())
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_known_in_advance_happens_as_if_it_had_been_noted_like_the_rest() {
+    fn bulk_scheduling_matches_individual_scheduling() {
         let time = |nth: u64| nth * 7_919 % 50;
         let (mut one, mut other) = (Agenda::default(), Agenda::default());
         for nth in 0..10 {

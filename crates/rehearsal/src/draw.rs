@@ -1,39 +1,41 @@
-//! Times by chance: how long people wait, talk and take.
-//! Promise: whole milliseconds, from the generator that is handed in.
-//! Not here: which mean belongs to whom (`scenario`).
+//! Random distributions for patience, handle time and other durations.
+//!
+//! Durations are in milliseconds and come from the generator that the caller passes in. The
+//! parameters are chosen in `scenario`.
 
 use runtime::Random;
 
-/// A uniform number above 0 and up to 1.
+/// Samples a uniform number in (0, 1].
 fn share(random: &Random) -> f64 {
-    // 53 bits are what a number of this type holds.
+    // An `f64` has 53 bits of precision.
     ((random.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64
 }
 
-/// An exponential time with this mean, both in milliseconds.
+/// Samples an exponentially distributed duration with mean `mean_ms`, in milliseconds.
 pub fn exponential_ms(random: &Random, mean_ms: f64) -> f64 {
     -share(random).ln() * mean_ms
 }
 
-/// A log-normal time with this mean in milliseconds; `spread` is its standard deviation over its mean.
+/// Samples a log-normally distributed duration with mean `mean_ms`, in milliseconds. `spread` is
+/// the coefficient of variation (standard deviation divided by mean).
 pub fn log_normal_ms(random: &Random, mean_ms: f64, spread: f64) -> f64 {
     let variance = (1.0 + spread * spread).ln();
     (mean_ms.ln() - variance / 2.0 + variance.sqrt() * normal(random)).exp()
 }
 
-/// A number of the standard normal distribution (G. Box, M. Muller: "A Note on the Generation of Random Normal Deviates",
-/// 1958).
+/// Samples the standard normal distribution (G. Box, M. Muller: "A Note on the Generation of Random
+/// Normal Deviates", 1958).
 pub fn normal(random: &Random) -> f64 {
     let radius = (-2.0 * share(random).ln()).sqrt();
     radius * (std::f64::consts::TAU * share(random)).cos()
 }
 
-/// A uniform time between two, in milliseconds.
+/// Samples a duration uniformly from an inclusive range, in milliseconds.
 pub fn between_ms(random: &Random, (least, most): (u64, u64)) -> u64 {
     least + random.below(most.saturating_sub(least) + 1)
 }
 
-/// One of several, by weight; the last one for want of another.
+/// Picks a random index with probability proportional to its weight. Falls back to the last index.
 pub fn weighted(random: &Random, weights: &[f64]) -> usize {
     let all: f64 = weights.iter().sum();
     let mut left = share(random) * all;
@@ -51,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn means_and_spreads_are_those_that_were_asked_for() {
+    fn samples_have_requested_mean_and_spread() {
         let random = Random::from_seed(1);
         let count = 200_000;
         let drawn: Vec<f64> = (0..count)

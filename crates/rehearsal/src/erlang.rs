@@ -1,42 +1,45 @@
-//! Closed forms for one line: who comes at random, served by equal agents.
-//! Promise: exact to the last digits that a float has; no factorial overflows.
-//! Not here: several lines, times of day, agents who speak some languages.
+//! Erlang formulas for a single queue with Poisson arrivals and identical agents.
 //!
-//! Erlang-C: nobody leaves (A. K. Erlang, 1917). Erlang-A: patience is exponential (C. Palm, 1957; Garnett, Mandelbaum,
-//! Reiman: "Designing a Call Center with Impatient Customers", 2002).
+//! Results are accurate to floating-point precision, and no factorial can overflow. Multiple
+//! queues, time-varying load and agent skills are not modeled.
+//!
+//! Erlang C assumes that customers never abandon (A. K. Erlang, 1917). Erlang A assumes
+//! exponentially distributed patience (C. Palm, 1957; Garnett, Mandelbaum, Reiman: "Designing a
+//! Call Center with Impatient Customers", 2002).
 
-/// A line in a steady state.
+/// The parameters of a single queue in steady state.
 #[derive(Debug, Clone, Copy)]
 pub struct Line {
-    /// Who comes, in an hour.
+    /// The arrival rate, in customers per hour.
     pub per_hour: f64,
-    /// One piece of work, in seconds.
+    /// The average handle time (AHT), in seconds.
     pub handle_s: f64,
-    /// Agents.
+    /// The number of agents.
     pub agents: u32,
 }
 
 impl Line {
-    /// Work that comes in, in agents who are always busy.
+    /// Returns the offered load in erlangs: the number of agents that it would keep fully busy.
     fn erlangs(self) -> f64 {
         self.per_hour / 3_600.0 * self.handle_s
     }
 
-    /// The share of those who wait at all, where nobody leaves; 1 where more comes than is served.
+    /// Returns the probability that a customer has to wait, by Erlang C. Returns 1 if the load
+    /// meets or exceeds capacity.
     pub fn waits(self) -> f64 {
         let load = self.erlangs();
         let agents = f64::from(self.agents);
         if load >= agents {
             return 1.0;
         }
-        // Erlang-B by its recursion, then C from B.
+        // Compute Erlang B by its recurrence, then derive Erlang C from it.
         let blocked = (1..=self.agents).fold(1.0, |blocked, n| {
             load * blocked / (f64::from(n) + load * blocked)
         });
         blocked / (1.0 - load / agents * (1.0 - blocked))
     }
 
-    /// The share of those who are served within so many seconds, where nobody leaves.
+    /// Returns the fraction of customers answered within `seconds`, by Erlang C.
     pub fn within(self, seconds: f64) -> f64 {
         let spare = f64::from(self.agents) - self.erlangs();
         if spare <= 0.0 {
@@ -45,19 +48,21 @@ impl Line {
         1.0 - self.waits() * (-spare * seconds / self.handle_s).exp()
     }
 
-    /// What becomes of those who come, where patience is exponential with this mean in seconds; `late_s` says from when on a
-    /// wait is long.
+    /// Evaluates Erlang A for exponential patience with mean `patience_s`. Waits longer than
+    /// `late_s` count as late. Both are in seconds.
     pub fn impatient(self, patience_s: f64, late_s: f64) -> Impatient {
         let (load, agents) = (self.erlangs(), self.agents);
         let (per_s, served_s) = (self.per_hour / 3_600.0, f64::from(agents) / self.handle_s);
-        // Weights of the states, relative to the one in which all agents are busy and nobody waits.
+        // State weights are relative to the state in which all agents are busy and the queue is
+        // empty.
         let below = (1..=agents).rev().scan(1.0, |weight, busy| {
             *weight *= f64::from(busy) / load;
             Some(*weight)
         });
         let below: f64 = below.sum();
-        // Behind `ahead` others one waits longer than `late_s` with the probability `late`, a sum that grows with them: the
-        // incomplete beta function, since the line is left at rates that rise in equal steps.
+        // `late` is the probability of waiting longer than `late_s` behind `ahead` other customers.
+        // It is a running sum, the incomplete beta function, because the departure rate rises
+        // linearly with queue length.
         let (stays, leaves_at) = ((-late_s / patience_s).exp(), served_s * patience_s);
         let mut term = stays.powf(leaves_at);
         let mut late = term;
@@ -82,8 +87,8 @@ impl Line {
         }
     }
 
-    /// The fewest agents with whom no more than this share waits longer than `late_s`, where patience has this mean; both in
-    /// seconds.
+    /// Returns the minimum number of agents such that at most `share` of customers wait longer than
+    /// `late_s`, given a mean patience of `patience_s`. Both times are in seconds.
     pub fn staffed(mut self, patience_s: f64, late_s: f64, share: f64) -> u32 {
         let (mut low, mut high) = (0, 2 * self.erlangs().ceil() as u32 + 8);
         while high - low > 1 {
@@ -97,14 +102,14 @@ impl Line {
     }
 }
 
-/// What becomes of those who come with limited patience, in shares.
+/// The results of Erlang A, as fractions of all arriving customers.
 #[derive(Debug, Clone, Copy)]
 pub struct Impatient {
-    /// Nobody is free when they come.
+    /// The fraction that finds no agent available on arrival.
     pub waits: f64,
-    /// They leave before they are served.
+    /// The fraction that abandons before being answered.
     pub leaves: f64,
-    /// They wait for long, whether they are served then or leave.
+    /// The fraction that waits longer than the threshold, whether eventually answered or not.
     pub late: f64,
 }
 
@@ -123,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn fourteen_agents_serve_two_hundred_chats_an_hour_as_erlang_says() {
+    fn erlang_c_matches_reference_service_level() {
         assert_eq!(percent(CHATS.within(20.0)), 88.8);
     }
 
     #[test]
-    fn twelve_agents_lose_a_sixteenth_of_those_who_wait_two_minutes_on_average() {
+    fn erlang_a_matches_reference_abandonment() {
         let found = Line {
             agents: 12,
             ..CHATS

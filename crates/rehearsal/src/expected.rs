@@ -1,9 +1,11 @@
-//! What closed forms say of the same customers in one line for all, half an hour at a time.
-//! Promise: each half hour as if it lasted for ever, with those who came in it and the agents who were there. Everybody serves
-//! everybody, so that no floor with several languages comes to it.
-//! Not here: the formulas (`erlang`), playing such a line (`reference`).
+//! Erlang estimates for a workload served from one pooled queue, computed per half hour.
 //!
-//! L. Green, P. Kolesar, J. Soares: "Improving the SIPP Approach for Staffing Service Systems That Have Cyclic Demands", 2001.
+//! Each half hour is treated as a steady state with that interval's arrivals and staffing. Every
+//! agent is assumed to serve every customer, so a multilingual contact center cannot reach these
+//! numbers. The formulas are in `erlang`, and `reference` simulates the same queue.
+//!
+//! See L. Green, P. Kolesar, J. Soares: "Improving the SIPP Approach for Staffing Service Systems
+//! That Have Cyclic Demands", 2001.
 
 use serde::Serialize;
 
@@ -13,19 +15,20 @@ use crate::people::{Customer, People, Turn};
 
 const STEP_MS: u64 = 30 * 60 * 1_000;
 
-/// One line for all by formula, in shares of the customers.
+/// Erlang estimates for one pooled queue, as fractions of all customers.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
 pub struct Expected {
-    /// Who leave, by Erlang-A.
+    /// The abandonment rate, by Erlang A.
     pub abandoned: f64,
-    /// Who wait for more than 20 s, by Erlang-A.
+    /// The fraction that waits more than 20 s, by Erlang A.
     pub over_20_s: f64,
-    /// Who would if nobody left, by Erlang-C.
+    /// The fraction that would wait more than 20 s without abandonment, by Erlang C.
     pub patient_over_20_s: f64,
 }
 
 impl Expected {
-    /// Of these customers, whose patience is exponential, with agents who have so many conversations at a time.
+    /// Computes the estimates for a workload, assuming exponential patience and `slots` concurrent
+    /// conversations per agent.
     pub fn of(people: &People, slots: usize) -> Self {
         let usual = Usual::of(&people.customers);
         let mut there = vec![false; people.agents.len()];
@@ -61,12 +64,13 @@ impl Expected {
     }
 }
 
-/// Means of the customers, in seconds.
+/// Averages over all customers, in seconds.
 struct Usual {
     patience_s: f64,
-    /// From being asked on, as long as an agent is not free for others.
+    /// The mean time for which a conversation occupies an agent, from the offer to the end of
+    /// wrap-up.
     handle_s: f64,
-    /// Until an agent who is asked accepts: customers wait meanwhile.
+    /// The mean time that an agent takes to accept an offer. The customer keeps waiting meanwhile.
     accept_s: f64,
 }
 
@@ -86,7 +90,7 @@ impl Usual {
     fn of_line(&self, line: Line) -> Expected {
         let late_s = LONG_MS as f64 / 1_000.0 - self.accept_s;
         let found = line.impatient(self.patience_s, late_s);
-        // Some leave while the agent who was asked has not accepted yet.
+        // Some customers abandon between the offer and its acceptance.
         let stays = (-self.accept_s / self.patience_s).exp();
         Expected {
             abandoned: 1.0 - (1.0 - found.leaves) * stays,
@@ -101,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steady_line_is_expected_to_do_a_little_worse_than_one_without_chance_from_hour_to_hour() {
+    fn sampled_arrivals_are_slightly_worse_than_steady_state() {
         let line = Line {
             per_hour: 200.0,
             handle_s: 180.0,
@@ -114,8 +118,8 @@ mod tests {
             found.abandoned - steady.leaves,
             found.over_20_s - steady.late,
         ];
-        assert!((0.0..0.01).contains(&worse[0]), "{found:?} for {steady:?}");
-        assert!((0.0..0.02).contains(&worse[1]), "{found:?} for {steady:?}");
+        assert!((0.0..0.01).contains(&worse[0]), "estimated {found:?}, steady state {steady:?}");
+        assert!((0.0..0.02).contains(&worse[1]), "estimated {found:?}, steady state {steady:?}");
         assert!(found.patient_over_20_s > found.over_20_s, "{found:?}");
     }
 }

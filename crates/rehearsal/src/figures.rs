@@ -1,55 +1,57 @@
-//! What became of everybody, in figures.
-//! Promise: the same sums for every way to run a floor, so that two of them can be compared.
-//! Not here: running it (`floor`, `reference`).
+//! Per-customer outcomes of a simulation run, and the metrics computed from them.
+//!
+//! `simulator` and `reference` produce the same result type, so their runs are directly comparable.
 
 use domain::ids::QueueId;
 use serde::Serialize;
 
 use crate::people::{People, Turn};
 
-/// Waits beyond this count as long, in milliseconds.
+/// The threshold above which a wait counts as long, in milliseconds.
 pub const LONG_MS: u64 = 20_000;
 
-/// What became of one customer.
+/// The outcome for one customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Outcome {
-    /// From coming to an agent's accept, or to leaving.
+    /// The time from arrival until an agent accepted or the customer abandoned, in milliseconds.
     pub waited_ms: u64,
-    /// The agent who accepted, by place; `None` for who left.
+    /// The index of the agent who accepted, or `None` if the customer abandoned.
     pub agent: Option<usize>,
 }
 
-/// A whole run.
+/// The raw results of a simulation run.
 #[derive(Debug, Clone, Default)]
 pub struct Played {
-    /// By customer.
+    /// The outcome for each customer, by customer index.
     pub outcomes: Vec<Outcome>,
-    /// How long each agent worked on conversations, from being asked on, in milliseconds; several at a time count each.
+    /// Each agent's total time on conversations, counted from the offer, in milliseconds.
+    /// Concurrent conversations count separately.
     pub busy_ms: Vec<u64>,
-    /// By customer, the first queue; `None` for who was not let in.
+    /// Each customer's first queue, or `None` if the customer was refused.
     pub queues: Vec<Option<QueueId>>,
 }
 
-/// A run in figures.
+/// Summary metrics of a simulation run.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Figures {
-    /// Customers who left, as a share.
+    /// The fraction of customers who abandoned.
     pub abandoned: f64,
-    /// The mean wait, that of those who left included, in seconds.
+    /// The mean wait in seconds, including customers who abandoned.
     pub mean_wait_s: f64,
-    /// Customers who waited for more than 20 s, as a share.
+    /// The fraction of customers who waited more than 20 s.
     pub over_20_s: f64,
-    /// Served by an agent of another cell, as a share of those served.
+    /// The fraction of answered customers who were served by an agent in another cell.
     pub remote_share: f64,
-    /// Jain's index of agents' loads: 1 where all are equal (R. Jain, D. Chiu, W. Hawe: "A Quantitative Measure of
-    /// Fairness", 1984).
+    /// Jain's fairness index of agent load, where 1 means equal load (R. Jain, D. Chiu, W. Hawe: "A
+    /// Quantitative Measure of Fairness", 1984).
     pub jain: f64,
-    /// Conversations that an agent on duty had at a time, on average.
+    /// The average number of concurrent conversations per on-duty agent.
     pub conversations_each: f64,
 }
 
 impl Figures {
-    /// The figures of a run. Customers for whom `counts` is false are left out.
+    /// Computes the metrics of a run, over the customers for whose contact index `counts` returns
+    /// true.
     pub fn of(people: &People, played: &Played, counts: impl Fn(usize) -> bool) -> Self {
         let all = people.customers.iter().zip(&played.outcomes);
         let all = all.filter(|(customer, _)| counts(customer.contact));
@@ -78,7 +80,7 @@ impl Figures {
     }
 }
 
-/// Jain's index of the loads of agents who were there for so long.
+/// Returns Jain's fairness index of agent load, given each agent's time on duty in `hours_ms`.
 pub(crate) fn fairness(hours_ms: &[u64], played: &Played) -> f64 {
     let worked = played.busy_ms.iter().zip(hours_ms);
     let loads = worked.filter(|(_, hours)| **hours > 0);
@@ -88,7 +90,8 @@ pub(crate) fn fairness(hours_ms: &[u64], played: &Played) -> f64 {
     jain(&loads)
 }
 
-/// How long each agent was there; who never leaves is there until the last customer comes.
+/// Returns each agent's total time on duty. An agent who never goes off duty counts until the last
+/// arrival.
 pub(crate) fn on_duty_ms(people: &People) -> Vec<u64> {
     let end_ms = people.customers.last().map_or(0, |last| last.at_ms);
     let mut hours = vec![0; people.agents.len()];
@@ -110,7 +113,7 @@ pub(crate) fn on_duty_ms(people: &People) -> Vec<u64> {
     hours
 }
 
-/// (sum x)^2 / (n * sum x^2).
+/// Computes Jain's index: (sum x)^2 / (n * sum x^2).
 fn jain(loads: &[f64]) -> f64 {
     let sum: f64 = loads.iter().sum();
     let squares: f64 = loads.iter().map(|load| load * load).sum();
@@ -125,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_who_does_all_the_work_of_four_gives_a_quarter() {
+    fn jain_index_is_one_quarter_when_one_of_four_works() {
         assert_eq!(jain(&[0.8, 0.0, 0.0, 0.0]), 0.25);
         assert_eq!(jain(&[0.5, 0.5]), 1.0);
     }

@@ -1,7 +1,9 @@
-//! The floor itself: real cells with their leaders and routers, and the people who move them.
-//! Promise: nothing is decided here: every offer, claim and refusal is the machines' and the router's own. What passes
-//! between cells takes its time.
-//! Not here: losing messages or leaders (`sim`).
+//! The contact center simulator: real ACD state machines and routers, driven by simulated customers
+//! and agents.
+//!
+//! The simulator makes no routing decisions. Every offer, remote agent request and refusal comes
+//! from production code, and messages between cells are delayed. Message loss and leader failure
+//! are covered by the `sim` crate instead.
 
 mod cells;
 mod duties;
@@ -34,49 +36,51 @@ use serving::{Asked, Doing, Progress, Stands};
 pub use watch::Seen;
 use watch::Watching;
 
-/// How long words take.
+/// The simulated latencies between cells.
 #[derive(Debug, Clone, Copy)]
 pub struct Links {
-    /// From one cell's leader to another's and back, in milliseconds.
+    /// The round-trip time between two cell leaders, in milliseconds.
     pub round_trip_ms: u64,
-    /// Until an entry of a claim is durable at a majority of voters, in milliseconds.
+    /// The time to commit a log entry for a remote agent request on a quorum of voters, in
+    /// milliseconds.
     pub commit_ms: u64,
 }
 
-/// How a floor is run.
+/// The configuration of a simulation run.
 pub struct Rules {
-    /// The floor plan, in force everywhere.
+    /// The routing configuration, which all cells use.
     pub plan: Arc<FloorPlan>,
-    /// How many cells there are.
+    /// The number of cells.
     pub cells: usize,
-    /// `None` leaves every cell to itself.
+    /// The latencies between cells. `None` disables cross-cell routing.
     pub links: Option<Links>,
-    /// Of the routers' pauses.
+    /// The random seed for the routers' backoff delays.
     pub seed: u64,
-    /// What wall clocks show at the beginning, Unix milliseconds: opening hours and shifts go by them.
+    /// The wall-clock time at which the run starts, in Unix milliseconds. Business hours and shifts
+    /// depend on it.
     pub begins_wall_ms: u64,
 }
 
-/// What happens.
+/// A scheduled simulation event.
 enum Event {
     Pause(usize),
     Duty(usize),
     Groups(usize),
     Comes(usize),
     Leaves(usize),
-    /// An agent who was asked says what becomes of the offer.
+    /// An agent responds to an offer.
     Answers(Box<Asked>),
     Does(Box<Doing>),
     WrappedUp(usize),
     Ticks(usize),
     Looks(usize),
-    /// An act reaches the cell that it is for.
+    /// A router action reaches its target cell.
     Reaches(usize, Box<Act>),
-    /// What became of it is known where it began, and logged.
+    /// The result of a router action returns to the originating cell and is logged there.
     Returns(usize, Box<(Act, Came)>),
 }
 
-/// Hears what an entry of a cell did.
+/// A callback that observes each applied log entry and its result.
 pub type Hear<'h> = &'h mut dyn FnMut(&Cell, &Entry, &Applied);
 
 struct Floor<'p> {
@@ -92,31 +96,31 @@ struct Floor<'p> {
     cells: Vec<Seat>,
     stands: Vec<Stands>,
     progress: Vec<Progress>,
-    /// Agents who log out as soon as they have nothing left to do, by place.
+    /// Indexes of the agents who will log out once their current work ends.
     leaving: BTreeSet<usize>,
     played: Played,
-    /// What is seen, where somebody wants to know.
+    /// The routing monitor, if monitoring is enabled.
     watching: Option<Watching>,
     lines: Vec<Lines>,
-    /// By customer, what was told of the wait.
+    /// The estimated wait time (EWT) quoted to each customer, in milliseconds.
     told_ms: Vec<Option<u64>>,
     quotes: Quotes,
 }
 
-/// Plays a whole run; what became of everybody.
+/// Runs a simulation and returns the outcome for every customer.
 pub fn play(people: &People, rules: &Rules) -> Played {
     play_heard(people, rules, &mut |_, _, _| {})
 }
 
-/// The same; what each entry of a cell did is given to `hear`, with the state to which it led.
+/// Runs a simulation and calls `observer` with each applied log entry and the resulting cell state.
 pub fn play_heard(people: &People, rules: &Rules, hear: Hear<'_>) -> Played {
     let mut floor = Floor::new(people, rules, hear);
     floor.run();
     floor.played
 }
 
-/// The same with what was seen of it. The rules of the machines are judged after each entry, which is work that the others are
-/// spared.
+/// Runs a simulation with an observer and also returns routing statistics. This is slower, because
+/// the state machine's invariants are checked after every entry.
 pub fn play_watched(people: &People, rules: &Rules, hear: Hear<'_>) -> (Played, Seen) {
     let mut floor = Floor::new(people, rules, hear);
     floor.watching = Some(Watching::new(rules));
@@ -132,7 +136,7 @@ pub fn play_watched(people: &People, rules: &Rules, hear: Hear<'_>) -> (Played, 
 }
 
 impl<'p> Floor<'p> {
-    /// A floor on which nobody has come yet.
+    /// Creates a simulator in its initial state, before any arrivals.
     fn new(people: &'p People, rules: &'p Rules, hear: Hear<'p>) -> Self {
         Self {
             people,
@@ -167,7 +171,7 @@ impl<'p> Floor<'p> {
 }
 
 impl Floor<'_> {
-    /// Until nothing is to come any more.
+    /// Processes events until none remain.
     fn run(&mut self) {
         self.begin();
         while let Some((now_ms, event)) = self.agenda.take() {
@@ -176,7 +180,7 @@ impl Floor<'_> {
         }
     }
 
-    /// Every cell knows the plan.
+    /// Applies the routing configuration to every cell and schedules the workload.
     fn begin(&mut self) {
         for cell in 0..self.cells.len() {
             let plan = cells::first(self.rules.plan.clone());
@@ -231,7 +235,8 @@ impl Floor<'_> {
         let customer = self.people.customers[at];
         let contact = &self.people.contacts[customer.contact];
         let plan = &self.rules.plan;
-        // Clients go by the plan in force: what it does not declare they do not say.
+        // Clients follow the active routing configuration and send only the attributes that it
+        // declares.
         let said = contact.attributes.iter();
         let said = said.filter(|said| plan.check_attribute(said).is_ok());
         let mut open = Open {
@@ -255,7 +260,7 @@ impl Floor<'_> {
         if open.closed.is_none() {
             open.served_by = self.served_before(at, (contact.cell, &open));
         }
-        // Before anybody is asked: who has no patience left when an agent accepts is gone.
+        // Schedule the abandonment before any offer, so that it wins a tie with an agent's accept.
         let leaves_ms = self.now_ms + customer.patience_ms;
         self.agenda.note(leaves_ms, Event::Leaves(at));
         if let Ok(Done::Opened(opened)) = self.log(contact.cell, Command::Open(open)) {
@@ -266,7 +271,7 @@ impl Floor<'_> {
             let found = state.conversation(opened.conversation);
             if found.is_some_and(|found| found.is_waiting()) {
                 let pace = self.lines[contact.cell].pace(state, &opened.queue);
-                // The last in the line is this one.
+                // This customer is last in the queue.
                 let ahead = (state.waiting(&opened.queue) as usize).saturating_sub(1);
                 let wait = pace.and_then(|pace| pace.line().nth(ahead));
                 self.told_ms[at] = wait.map(|wait| wait.p80_ms());
@@ -274,7 +279,8 @@ impl Floor<'_> {
         }
     }
 
-    /// The agent whom a returning customer may wait for, as the leader of a cell finds out: logged in there, or of another cell.
+    /// Returns the previous agent that a returning customer may wait for, using the same logic as a
+    /// cell leader. The agent must be logged in to this cell or belong to another cell.
     fn served_before(&self, at: usize, (cell, open): (usize, &Open)) -> Option<AgentId> {
         let before = self.people.courses.get(at)?.served_before.as_ref()?;
         let state = self.cells[cell].cell.state();
@@ -287,7 +293,7 @@ impl Floor<'_> {
         (may_be_there && before.ago_ms <= sticky.within_ms).then(|| agent.name.clone())
     }
 
-    /// The queue of a new conversation, if it is closed then.
+    /// Returns the queue of a new conversation if it is outside business hours.
     fn out_of_hours(&self, cell: usize, open: &Open) -> Option<Box<OutOfHours>> {
         let queue = self.cells[cell].cell.state().queue_for(open)?;
         let hours = self.rules.plan.queues.get(&queue)?.hours.as_ref()?;
@@ -301,7 +307,8 @@ impl Floor<'_> {
         })
     }
 
-    /// The leader's part: an entry, what it leaves to be matched, the next tick, the router's look at the change.
+    /// Applies a command as the cell's leader would, runs any remaining matching, and schedules the
+    /// next tick and router poll.
     fn log(&mut self, cell: usize, command: Command) -> Reply {
         let reply = self.apply(cell, command);
         while self.cells[cell].cell.more_due() {
@@ -402,7 +409,7 @@ impl Floor<'_> {
         }
     }
 
-    /// An act has reached the cell that it is for, and is logged there.
+    /// Executes a router action at its target cell and schedules the response.
     fn reaches(&mut self, from: usize, act: Act) {
         let there = |id: CellId| cells::place(id);
         let now = domain::ids::CellTime(self.now_ms);
@@ -457,7 +464,7 @@ impl Floor<'_> {
         self.agenda.note(self.now_ms + back_ms, event);
     }
 
-    /// What became of an act is logged where it began, and the router hears of it.
+    /// Logs the result of a router action in the originating cell and reports it to the router.
     fn returns(&mut self, cell: usize, (act, mut came): (Act, Came)) {
         let heard = match (&act, &came) {
             (Act::Reserve(_), Came::Claimed(ClaimAnswer::InLine)) => None,

@@ -1,4 +1,5 @@
-//! Claims about the floor: it serves as the closed forms and a plain line say, and breaks no rule of its machines.
+//! Tests that the simulator agrees with the Erlang formulas and the reference queue, and violates
+//! no invariants.
 
 use crate::erlang::Line;
 use crate::figures::Played;
@@ -19,14 +20,14 @@ const LINKS: Links = Links {
     commit_ms: 100,
 };
 
-/// Every customer waits as long and has the same agent.
+/// Asserts that every customer has the same wait and the same agent in both runs.
 fn assert_same(one: &Played, other: &Played) {
     let mut both = one.outcomes.iter().zip(&other.outcomes).enumerate();
     let differs = both.find(|(_, (one, other))| one != other);
-    assert_eq!(differs, None, "the first customer who fares otherwise");
+    assert_eq!(differs, None, "first customer whose outcome differs");
 }
 
-/// Cells that are left to themselves.
+/// Returns a configuration with cross-cell routing disabled.
 fn left_alone(cast: &Cast, cells: usize) -> Rules {
     Rules {
         plan: cast.plan.clone(),
@@ -41,7 +42,7 @@ fn alone(cast: &Cast, cells: usize) -> Played {
     floor::play(&cast.people, &left_alone(cast, cells))
 }
 
-/// A share of the customers, in percent.
+/// Returns the percentage of customers whose wait and abandonment flag match the predicate.
 fn percent(people: &People, played: &Played, is_so: impl Fn(u64, bool) -> bool) -> f64 {
     let so = played.outcomes.iter();
     let so = so.filter(|outcome| is_so(outcome.waited_ms, outcome.agent.is_none()));
@@ -49,7 +50,7 @@ fn percent(people: &People, played: &Played, is_so: impl Fn(u64, bool) -> bool) 
 }
 
 #[test]
-fn a_plain_line_serves_as_erlang_says() {
+fn reference_queue_matches_erlang_formulas() {
     let cast = CHATS.cast(2_000_000, None, 1);
     let played = reference::play(&cast.people, &cast.serves, Lines::Pooled);
     let within = percent(&cast.people, &played, |waited_ms, _| waited_ms <= 20_000);
@@ -64,11 +65,11 @@ fn a_plain_line_serves_as_erlang_says() {
     assert!((left - 6.2).abs() < 0.2, "{left}");
     let late = percent(&cast.people, &played, |waited_ms, _| waited_ms > 20_000);
     let said = 100.0 * fewer.impatient(120.0, 20.0).late;
-    assert!((late - said).abs() < 0.3, "{late} for {said}");
+    assert!((late - said).abs() < 0.3, "simulated {late}, predicted {said}");
 }
 
 #[test]
-fn a_real_cell_serves_everybody_as_a_plain_line_does() {
+fn single_cell_matches_reference_queue() {
     let cast = Line {
         agents: 12,
         ..CHATS
@@ -79,7 +80,7 @@ fn a_real_cell_serves_everybody_as_a_plain_line_does() {
 }
 
 #[test]
-fn a_floor_that_is_watched_serves_everybody_as_one_that_is_not() {
+fn monitoring_does_not_change_outcomes() {
     let cast = CHATS.cast(500, Some(120.0), 4);
     let rules = left_alone(&cast, 1);
     let (watched, seen) = floor::play_watched(&cast.people, &rules, &mut |_, _, _| {});
@@ -88,7 +89,7 @@ fn a_floor_that_is_watched_serves_everybody_as_one_that_is_not() {
 }
 
 #[test]
-fn sites_apart_serve_as_plain_lines_and_together_nearly_as_one() {
+fn isolated_sites_match_reference_and_linked_sites_approach_pooled_queue() {
     let scenario = Scenario {
         agents: 40,
         days: 1,

@@ -1,23 +1,23 @@
-//! What the benchmark of routing is to reach, beside what it has reached.
-//! Promise: every goal is told, met or not.
-//! Not here: the figures (`routing`).
+//! The targets of the routing benchmark, compared with its results.
+//!
+//! Every target is reported, whether or not it is met. The results are computed in `benchmark`.
 
 use serde::Serialize;
 
 use crate::routing::Compared;
 
-/// A figure and its goal.
+/// A benchmark metric and its target range.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Goal {
-    /// The figure, in a few words.
+    /// A short name for the metric.
     pub figure: &'static str,
-    /// What it is.
+    /// The measured value.
     pub is: f64,
-    /// No less than this, if that matters.
+    /// The lower bound of the target, if any.
     pub at_least: Option<f64>,
-    /// No more than this, if that matters.
+    /// The upper bound of the target, if any.
     pub at_most: Option<f64>,
-    /// Whether it is so.
+    /// Whether the value is within the target range.
     pub met: bool,
 }
 
@@ -34,7 +34,8 @@ impl Goal {
     }
 }
 
-/// All goals: of the whole floor, and of the one that has lost the agents of a site.
+/// Evaluates all targets, for the normal run (`whole`) and for the run in which one site has lost
+/// its agents (`lost`).
 pub fn goals(
     whole: &Compared,
     lost: &Compared,
@@ -43,40 +44,40 @@ pub fn goals(
     let least = |figure, is, least| Goal::new(figure, is, (Some(least), None));
     let most = |figure, is, most| Goal::new(figure, is, (None, Some(most)));
     let (gain, gain_lost) = (&whole.pooling_efficiency, &lost.pooling_efficiency);
-    // The more agents there are, the more often one of the own site is free.
+    // With more agents, a local agent is available more often, so the target is higher.
     let fewer_remote = if agents < 1_000 { 0.15 } else { 0.40 };
     let idle_ms = (1_000 + 2 * round_trip_ms) as f64;
     let broken = whole.seen.broken_rules + lost.seen.broken_rules;
     vec![
-        least("gain of one line: who leave", gain.abandoned, 0.95),
-        least("gain of one line: mean wait", gain.mean_wait, 0.95),
-        least("gain of one line: over 20 s", gain.over_20_s, 0.95),
-        least("a site lost: who leave", gain_lost.abandoned, 0.90),
-        least("a site lost: mean wait", gain_lost.mean_wait, 0.90),
-        least("a site lost: over 20 s", gain_lost.over_20_s, 0.90),
+        least("pooling efficiency: abandonment", gain.abandoned, 0.95),
+        least("pooling efficiency: mean wait", gain.mean_wait, 0.95),
+        least("pooling efficiency: waits over 20 s", gain.over_20_s, 0.95),
+        least("efficiency after site loss: abandonment", gain_lost.abandoned, 0.90),
+        least("efficiency after site loss: mean wait", gain_lost.mean_wait, 0.90),
+        least("efficiency after site loss: waits over 20 s", gain_lost.over_20_s, 0.90),
         least(
-            "served elsewhere, fewer than if sites were equal",
+            "reduction in remote handling",
             whole.fewer_remote,
             fewer_remote,
         ),
         Goal::new(
-            "served in the time that was to hold for 80 %",
+            "answered within p80 wait estimate",
             whole.seen.p80_hit_rate,
             (Some(0.75), Some(0.85)),
         ),
-        least("fairness of agents' loads", whole.ours.jain, 0.95),
+        least("agent load fairness", whole.ours.jain, 0.95),
         most(
-            "entries that left an agent free beside own work",
+            "entries with an idle agent and local work",
             whole.seen.idle_beside_own as f64,
             0.0,
         ),
         most(
-            "free beside work of another cell, ms",
+            "max idle time while remote work waits, ms",
             whole.seen.idle_beside_other_ms_max as f64,
             idle_ms,
         ),
         most(
-            "entries that broke a rule, as that of overtaking",
+            "entries with an invariant violation",
             broken as f64,
             0.0,
         ),
@@ -126,18 +127,18 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_is_missed_by_its_own_figure_alone() {
-        assert_eq!(missed(100, 100), ["gain of one line: mean wait"]);
+    fn each_goal_depends_only_on_its_own_metric() {
+        assert_eq!(missed(100, 100), ["pooling efficiency: mean wait"]);
     }
 
     #[test]
-    fn larger_floors_serve_more_at_home_and_near_sites_help_sooner() {
+    fn goals_tighten_with_more_agents_and_lower_latency() {
         assert_eq!(
             missed(1_000, 50),
             [
-                "gain of one line: mean wait",
-                "served elsewhere, fewer than if sites were equal",
-                "free beside work of another cell, ms"
+                "pooling efficiency: mean wait",
+                "reduction in remote handling",
+                "max idle time while remote work waits, ms"
             ]
         );
     }

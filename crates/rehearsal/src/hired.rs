@@ -1,6 +1,8 @@
-//! Agents whom the changed plan alone has. When they would have logged in nobody knows, but their shifts say it.
-//! Promise: each is there from the beginning of a shift to its end.
-//! Not here: those who were there (`recorded`), what a shift's end does to work (`router`, `domain`).
+//! Adds agents who exist only in the changed routing configuration.
+//!
+//! They have no recorded logins, so each is on duty from the start to the end of every configured
+//! shift. Recorded agents come from `recording`. The `router` and `acd` crates handle work that is
+//! open when a shift ends.
 
 use domain::ids::{AgentId, SiteId};
 use domain::plan::FloorPlan;
@@ -9,7 +11,7 @@ use schedule::Duty as Shift;
 use crate::people::{Agent, Duty, People, Turn};
 use crate::recorded::Recording;
 
-/// Has these agents of a plan work their shifts until the last customer comes.
+/// Adds the named agents to the recording and schedules their shifts up to the last arrival.
 pub(crate) fn hire(recording: &mut Recording, plan: &FloorPlan, names: &[&AgentId]) {
     let roster = router::roster(plan);
     let begins_ms = recording.begins_wall_ms;
@@ -43,7 +45,8 @@ pub(crate) fn hire(recording: &mut Recording, plan: &FloorPlan, names: &[&AgentI
     }
 }
 
-/// The cell that answers for the agents of a site: that of the others there, or else the one in which its customers begin.
+/// Returns the cell for a new agent at `site`: the cell of the site's other agents, or else the
+/// cell of its customers.
 fn cell_of(people: &People, site: &SiteId) -> usize {
     let agents = people.agents.iter().map(|one| (&one.site, one.cell));
     let contacts = people.contacts.iter().map(|one| (&one.site, one.cell));

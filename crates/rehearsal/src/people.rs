@@ -1,206 +1,212 @@
-//! Who takes part in a rehearsal: customers with all that they bring, agents with their hours.
-//! Promise: plain data, drawn (`scenario`) or recorded; nothing in it depends on how the floor is run.
-//! Not here: the floor plan that says who may serve whom.
+//! The input of a simulation: customers and their behavior, and agents and their schedules.
+//!
+//! A workload is plain data, either generated (`scenario`) or recorded (`recording`), and does not
+//! depend on how work is routed. Agent eligibility is defined by the routing configuration.
 
 use domain::cell::command::{Decided, Group};
 use domain::ids::{AccountId, AgentId, LanguageId, QueueId, SiteId};
 use domain::plan::CustomerAttribute;
 
-/// Everybody.
+/// All customers, agents and supervisor actions of a simulation.
 #[derive(Debug, Clone, Default)]
 pub struct People {
-    /// Ways in which customers come.
+    /// The distinct contact profiles that customers arrive with.
     pub contacts: Vec<Contact>,
-    /// Customers by their time.
+    /// The customers, in order of arrival.
     pub customers: Vec<Customer>,
-    /// Agents.
+    /// The agents.
     pub agents: Vec<Agent>,
-    /// When agents begin and end, by time.
+    /// Agent duty changes, in time order.
     pub duties: Vec<Duty>,
-    /// What supervisors do to queues, by time for each cell.
+    /// Queue pauses and resumptions by supervisors, in time order within each cell.
     pub pauses: Vec<Pause>,
-    /// Which agents supervisors put into other groups than the floor plan says, by time for each agent.
+    /// Agent reassignments by supervisors, in time order for each agent.
     pub groups: Vec<Grouped>,
-    /// By customer, how the conversation goes; empty where all go the usual way.
+    /// The conversation script of each customer. Empty if all customers use the default behavior.
     pub courses: Vec<Course>,
 }
 
-/// What customers have in common who come with the same question to the same place.
+/// The routing inputs shared by customers who contact the same account about the same subject.
 #[derive(Debug, Clone)]
 pub struct Contact {
-    /// The cell in which their conversations are born, by its place.
+    /// The index of the cell in which their conversations are created.
     pub cell: usize,
-    /// The account on which they write.
+    /// The channel account that they contact.
     pub account: AccountId,
-    /// The site whose edge takes their calls.
+    /// The site whose edge receives their requests.
     pub site: SiteId,
-    /// The queue that they ask for; `None` leaves it to the plan's intake table.
+    /// The requested queue. If `None`, the intake rules select one.
     pub queue: Option<QueueId>,
-    /// Their language.
+    /// The customers' language.
     pub language: Option<LanguageId>,
-    /// What their client says that it is about.
+    /// The topics supplied by their client.
     pub topics: Vec<String>,
-    /// What else it says of them.
+    /// The customer attributes supplied by their client.
     pub attributes: Vec<CustomerAttribute>,
-    /// What the company's own service says of them, or for them what has decided before.
+    /// The decision of the company's routing hook or, in a replay, the recorded result of the
+    /// intake rules.
     pub decided: Option<Decided>,
-    /// Rows of the plan's intake table that their first words and their past fit, by their places from 0.
+    /// The zero-based indexes of the intake rules that match their first message and contact
+    /// history.
     pub fitting: Vec<u32>,
 }
 
-/// One customer. Times are those that nothing on the floor changes.
+/// One customer. The durations are inputs that routing does not affect.
 #[derive(Debug, Clone, Copy)]
 pub struct Customer {
-    /// When, in milliseconds from the beginning.
+    /// The arrival time, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// How, by its place.
+    /// The index of the customer's contact profile.
     pub contact: usize,
-    /// Leaves when no agent has taken the conversation by then.
+    /// How long the customer waits for an agent before abandoning, in milliseconds.
     pub patience_ms: u64,
-    /// The agent who is asked takes so long to accept.
+    /// How long an agent takes to accept the offer, in milliseconds.
     pub accept_ms: u64,
-    /// The conversation takes so long.
+    /// How long the conversation lasts, in milliseconds.
     pub handle_ms: u64,
-    /// And the agent's work after it.
+    /// How long the agent's wrap-up lasts, in milliseconds.
     pub wrap_up_ms: u64,
 }
 
-/// How a customer's conversation goes: what people do with it, and when. Where it tells no more, as on a floor that is run by
-/// other rules, people do what is usual: whoever is asked accepts, and whoever has it ends it.
+/// The actions that participants take in one conversation, and their timing.
+///
+/// Where the script ends, as it may under a different routing configuration, the defaults apply: an
+/// agent accepts the offer and later closes the conversation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Course {
-    /// What agents do who are asked, in the order in which they are.
+    /// The agents' responses to successive offers.
     pub answers: Vec<Answer>,
-    /// What is done with it in its stretches, which come by turns: the first wait, the time with the first agent who accepts,
-    /// the next wait, and so on.
+    /// The actions in each segment. Segments alternate between waiting and being handled: the first
+    /// wait, the time with the first agent, the next wait, and so on.
     pub stretches: Vec<Vec<Act>>,
-    /// A customer who runs out of patience says nothing, so that the conversation stays in line until the channel's time for
-    /// those who are gone is over.
+    /// Whether the customer abandons without closing the conversation, which then stays queued
+    /// until the channel's abandon timeout.
     pub leaves_silently: bool,
-    /// Who served the customer the last time, where that is known.
+    /// The agent who last served this customer, if known.
     pub served_before: Option<ServedBefore>,
 }
 
-/// The agent who served a customer the last time.
+/// The agent who last served a returning customer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServedBefore {
-    /// Who.
+    /// The agent's name.
     pub agent: AgentId,
-    /// How long that had been over when the customer came again, in milliseconds.
+    /// The time between the end of that conversation and the customer's return, in milliseconds.
     pub ago_ms: u64,
 }
 
-/// What an agent does about an offer.
+/// An agent's scripted response to an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Answer {
-    /// How long after it was made.
+    /// The delay after the offer, in milliseconds.
     pub after_ms: u64,
-    /// What.
+    /// How the agent responds.
     pub says: Says,
 }
 
-/// An agent's answer.
+/// The ways in which an agent can respond to an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Says {
-    /// Takes the conversation.
+    /// The agent accepts the offer.
     Accepts,
-    /// Passes it by.
+    /// The agent declines the offer.
     Declines,
-    /// Lets the offer lapse.
+    /// The agent lets the offer expire (RONA).
     Nothing,
 }
 
-/// Something that is done in a stretch of a conversation.
+/// A scripted action within one segment of a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Act {
-    /// How long after the stretch began.
+    /// The delay after the start of the segment, in milliseconds.
     pub after_ms: u64,
-    /// What.
+    /// The action to perform.
     pub deed: Deed,
 }
 
-/// What people do with a conversation.
+/// The actions that participants can perform on a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Deed {
-    /// The agent writes to the customer.
+    /// The agent replies to the customer.
     Replies,
-    /// The agent puts it on hold.
+    /// The agent puts the conversation on hold.
     Holds,
-    /// The customer writes: a conversation on hold goes on.
+    /// The customer sends a message, which resumes a conversation that is on hold.
     Writes,
-    /// Somebody passes it on to a queue.
+    /// The conversation is transferred to a queue.
     ToQueue(QueueId),
-    /// Somebody passes it on to an agent.
+    /// The conversation is transferred to an agent.
     ToAgent {
-        /// Who.
+        /// The target agent.
         agent: AgentId,
-        /// It waits for that agent where need be.
+        /// Whether the conversation waits if that agent is unavailable.
         waits: bool,
     },
-    /// A supervisor takes it from whoever has it, back to its line.
+    /// A supervisor takes the conversation from its agent and requeues it.
     BackToLine,
-    /// The agent ends it.
+    /// The agent closes the conversation.
     Ends,
     /// The customer leaves.
     Leaves,
 }
 
-/// One agent.
+/// A simulated agent.
 #[derive(Debug, Clone)]
 pub struct Agent {
-    /// The name in the floor plan.
+    /// The agent's name in the routing configuration.
     pub name: AgentId,
-    /// The agent's cell, by its place.
+    /// The index of the agent's cell.
     pub cell: usize,
     /// The agent's site.
     pub site: SiteId,
 }
 
-/// An agent comes, pauses or goes.
+/// An agent going on duty, pausing or logging out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Duty {
-    /// When, in milliseconds from the beginning.
+    /// The time of the change, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// Who, by place.
+    /// The index of the agent.
     pub agent: usize,
-    /// What of it.
+    /// The kind of change.
     pub turn: Turn,
 }
 
-/// A supervisor pauses a queue of one cell, or lets it go on.
+/// A supervisor pausing or resuming a queue in one cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pause {
-    /// When, in milliseconds from the beginning.
+    /// The time of the change, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// The cell, by its place.
+    /// The index of the cell.
     pub cell: usize,
-    /// The queue.
+    /// The affected queue.
     pub queue: QueueId,
-    /// Whether it is paused from then on.
+    /// True to pause the queue, false to resume it.
     pub begins: bool,
 }
 
-/// A supervisor puts an agent into another group, or back into that of the floor plan.
+/// A supervisor overriding an agent's assignment, or restoring the configured one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grouped {
-    /// When, in milliseconds from the beginning.
+    /// The time of the change, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// Who, by place.
+    /// The index of the agent.
     pub agent: usize,
-    /// The group; one that changes nothing is that of the plan.
+    /// The new assignment. An empty one restores the routing configuration's assignment.
     pub group: Group,
 }
 
-/// What an agent does about work.
+/// The kinds of change to an agent's availability.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Turn {
-    /// Takes work; somebody who does already is seen to be there, after offers that were missed.
+    /// The agent becomes ready. For an agent who is already ready, this signals their return after
+    /// missed offers.
     Begins,
-    /// Takes no more once the present work has ended, and stays logged in.
+    /// The agent becomes not ready once their current work ends, and stays logged in.
     Pauses,
-    /// Takes no more from that moment on, so that what is only offered goes to others; ends the present work and stays logged
-    /// in.
+    /// The agent becomes not ready immediately, so open offers go to other agents. They finish
+    /// their current work and stay logged in.
     Stops,
-    /// Takes no more, and logs out once the present work has ended.
+    /// The agent takes no new work and logs out once their current work ends.
     Leaves,
 }

@@ -1,54 +1,58 @@
-//! How many come when: days of counts, recorded or built in.
-//! Promise: a file is read whole or refused with its line; counts are finite and not negative.
-//! Not here: drawing customers from it (`scenario`).
+//! Arrival profiles: arrival counts by day and interval, read from a CSV file or built in.
+//!
+//! A file is either parsed completely or rejected with a line number. Counts are finite and
+//! non-negative. `scenario` generates customers from a profile.
 
-/// Milliseconds of a day.
+/// The number of milliseconds in a day.
 pub const DAY_MS: u64 = 86_400_000;
-/// Weekdays come back after so many rows, in a record of every day as in one of every second day.
+/// The number of rows after which weekdays repeat. This holds whether a profile has every day or
+/// every second day.
 pub const WEEK: usize = 7;
-/// Days of a file at most: ten years.
+/// Maximum number of days in a file (ten years).
 const DAYS_MAX: usize = 3_660;
-/// Counts of a day at most: one a minute.
+/// Maximum number of intervals per day (one per minute).
 const COUNTS_MAX: usize = 1_440;
 
-/// Days in the order of the record, all with as many counts.
+/// Arrival counts for a sequence of days, each divided into the same number of intervals.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Days(Vec<Vec<f64>>);
 
-/// Why a file is not a record of days.
+/// An error from parsing an arrival profile.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
-    /// No day in it.
-    #[error("it holds no day: a line is a date and the arrivals of equal parts of that day")]
+    /// The file contains no days or no arrivals.
+    #[error("the file has no arrivals: each line must have a date followed by arrival counts for equal \
+     intervals of that day")]
     Empty,
-    /// More than fits.
-    #[error("it holds more than {DAYS_MAX} days, or days of more than {COUNTS_MAX} parts")]
+    /// The file has too many days or intervals.
+    #[error("the file has more than {DAYS_MAX} days or more than {COUNTS_MAX} intervals per day")]
     TooLarge,
-    /// A line with another number of parts than the first.
-    #[error("line {line} has {found} counts, the first line {expected}")]
+    /// A line has a different number of columns than the header.
+    #[error("line {line} has {found} counts, but the header has {expected}")]
     Uneven {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// Its counts.
+        /// The number of counts on that line.
         found: usize,
-        /// Those of the first line.
+        /// The number of intervals in the header.
         expected: usize,
     },
-    /// Something that is no count.
-    #[error("line {line}: `{text}` is no count of arrivals")]
+    /// A field is not a finite, non-negative number.
+    #[error("line {line}: `{text}` is not a valid arrival count")]
     NotACount {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What stands there.
+        /// The invalid text, truncated to 40 characters.
         text: String,
     },
 }
 
 impl Days {
-    /// Reads a table with commas: first line `date` and the times of day, then a line for each day.
+    /// Parses CSV text. The header has `date` followed by the times of day, and each later line has
+    /// the counts for one day.
     ///
     /// # Errors
-    /// Names the first line that does not fit.
+    /// Returns an error that identifies the first invalid line.
     pub fn read(text: &str) -> Result<Self, ProfileError> {
         let mut lines = text.lines().enumerate();
         let header = lines.next().map_or("", |(_, header)| header);
@@ -77,8 +81,8 @@ impl Days {
         }
     }
 
-    /// Eight weeks of a service line: a morning and an evening peak, quiet nights and weekends, and weeks of which none
-    /// is like the other.
+    /// Returns a synthetic eight-week profile with morning and evening peaks, quiet nights and
+    /// weekends, and a different volume each week.
     pub fn built_in() -> Self {
         const HOURS: [f64; 24] = [
             2.0, 1.0, 1.0, 1.0, 1.0, 2.0, 8.0, 30.0, 75.0, 95.0, 100.0, 98.0, 90.0, 85.0, 88.0,
@@ -88,7 +92,7 @@ impl Days {
         const WEEKS: [f64; 8] = [1.0, 1.12, 0.93, 1.05, 0.88, 1.2, 0.97, 0.85];
         let days = WEEKS.iter().enumerate().flat_map(|(week, of_week)| {
             WEEKDAYS.iter().enumerate().map(move |(day, of_day)| {
-                // A day is up or down by itself, too.
+                // Each day also varies independently of its week.
                 let own = 1.0 + 0.04 * ((week * 3 + day * 5) % 7) as f64 - 0.12;
                 HOURS.map(|count| count * of_week * of_day * own).to_vec()
             })
@@ -96,17 +100,18 @@ impl Days {
         Self(days.collect())
     }
 
-    /// Parts of a day.
+    /// Returns the number of intervals per day.
     pub fn parts(&self) -> usize {
         self.0[0].len()
     }
 
-    /// Arrivals in a part of a day; days go round.
+    /// Returns the arrivals in one interval of a day. `day` wraps around at the end of the profile.
     pub fn count(&self, day: usize, part: usize) -> f64 {
         self.0[day % self.0.len()][part]
     }
 
-    /// Arrivals in an hour of that day that begins so long after midnight, as it is for `lasts_ms`.
+    /// Returns the hourly arrival rate over the `lasts_ms` milliseconds that start `since_ms` after
+    /// midnight on `day`.
     pub fn per_hour(&self, day: usize, since_ms: u64, lasts_ms: u64) -> f64 {
         let part_ms = DAY_MS / self.parts() as u64;
         let first = (since_ms / part_ms) as usize;
@@ -133,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_read_and_its_days_go_round() {
+    fn parses_profile_and_wraps_days() {
         let rows = (0..14).map(|day| format!("1999-01-{:02},{day},2\n", day + 1));
         let text = format!("date,00:00,12:00\n{}", rows.collect::<String>());
         let days = Days::read(&text).unwrap();
@@ -142,15 +147,15 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_does_not_fit_is_refused_with_its_line() {
+    fn invalid_file_is_rejected_with_line_number() {
         let refused = |text: &str| Days::read(text).unwrap_err().to_string();
         assert_eq!(
             refused("date,a,b\nx,1\n"),
-            "line 2 has 1 counts, the first line 2"
+            "line 2 has 1 counts, but the header has 2"
         );
         assert_eq!(
             refused("date,a\nx,1\ny,-1\n"),
-            "line 3: `-1` is no count of arrivals"
+            "line 3: `-1` is not a valid arrival count"
         );
         assert_eq!(Days::read("date,a\nx,0\n"), Err(ProfileError::Empty));
         assert_eq!(Days::read(""), Err(ProfileError::Empty));

@@ -1,22 +1,23 @@
-//! How far two floors are that are played side by side.
-//! Promise: a percent is told once for each floor that comes to it, from whichever thread.
-//! Not here: showing it (`cli`).
+//! Progress reporting for two simulations that run in parallel.
+//!
+//! The callback runs on either thread, once each time a simulation reaches a new percentage.
+//! Display is left to the `cli` crate.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Hears how far playing is, in percent; both threads tell.
+/// A callback that receives overall progress in percent. Both threads call it.
 pub type Tell<'t> = &'t (dyn Fn(u64) + Sync);
 
-/// How far both floors are played.
+/// Tracks the combined progress of two simulations.
 pub(crate) struct Progress<'t> {
     ends_ms: u64,
-    /// In percent.
+    /// The progress of each simulation, in percent.
     done: [AtomicU64; 2],
     tell: Tell<'t>,
 }
 
 impl<'t> Progress<'t> {
-    /// Of floors on which the last customer comes then.
+    /// Creates a tracker for simulations whose last customer arrives at `end_ms`.
     pub(crate) fn new(ends_ms: u64, tell: Tell<'t>) -> Self {
         Self {
             ends_ms,
@@ -25,7 +26,7 @@ impl<'t> Progress<'t> {
         }
     }
 
-    /// One of the floors has come to this time.
+    /// Records that simulation `run` has reached the simulated time `at_ms`.
     pub(crate) fn reached(&self, floor: usize, at_ms: u64) {
         let done = (100 * at_ms)
             .checked_div(self.ends_ms)

@@ -1,7 +1,12 @@
-//! A floor as its journal tells of it: who came when and with what, who took work, and what became of everybody.
-//! Promise: read from what entries did, and of texts the first message alone; bounded by the customers of the time that is asked for; in
-//! whatever order the cells are heard, and whichever node tells of them.
-//! Not here: reading the journal (`node`), playing it again (`floor`), comparing (`whatif`).
+//! Reconstructs a workload from journals: customer arrivals, agent availability and the actual
+//! outcomes.
+//!
+//! Everything is derived from the results of log entries, and the only message text kept is each
+//! customer's first. Memory use is bounded by the customers in the requested period. The result
+//! does not depend on the order in which cells are read or on which node supplied them.
+//!
+//! The caller reads the journals. `simulator` replays the workload, and `analysis` compares the
+//! results.
 
 mod drawn;
 mod heard;
@@ -28,39 +33,42 @@ pub(crate) use heard::KNOWN_MS;
 use heard::{Brings, Heard, Seat, Visit};
 pub use whole::{NotWhole, each_once};
 
-/// The time before the one that is asked for is played too, so that nobody comes to an empty floor, in milliseconds.
+/// How much time before the requested period is also replayed, in milliseconds, so that the period
+/// does not start with empty queues.
 pub const WARM_UP_MS: u64 = 3_600_000;
-/// And the time after it, so that who still waits then does not have all agents alone, in milliseconds.
+/// How much time after the requested period is also replayed, in milliseconds, so that customers
+/// who are still waiting compete with later arrivals.
 const COOL_DOWN_MS: u64 = 3_600_000;
 
-/// Decisions of the journal that were made again as it was read.
+/// Counts of the routing decisions that were recomputed while reading the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Decisions {
-    /// Offers made, each as it was.
+    /// The number of offers, each reproduced exactly.
     pub offers: u64,
-    /// Choices of another cell for waiting work, each made again from what its claim carries.
+    /// The number of remote cell selections, each recomputed from the inputs logged with its remote
+    /// agent request.
     pub choices: u64,
-    /// Of these, those that give another cell now.
+    /// The number of those selections that now choose a different cell.
     pub choices_otherwise: u64,
 }
 
-/// Hears the entries of all cells.
+/// Builds a recording from the log entries of all cells.
 #[derive(Debug)]
 pub struct Recorder {
-    /// Customers who come then are asked for, Unix milliseconds.
+    /// The period to analyze, by arrival time in Unix milliseconds.
     asked: Range<u64>,
-    /// And those who come then are kept.
+    /// The period to record, which adds the warm-up and cool-down.
     kept: Range<u64>,
     cells: BTreeMap<CellId, Heard>,
-    /// Cells whose logs were read, also those that say nothing.
+    /// The cells whose logs were read, including those without entries.
     read: BTreeSet<CellId>,
-    /// What a node that was read knows of the cluster.
+    /// The control group's state, as known to one of the nodes that were read.
     control: Option<Control>,
 }
 
 impl Recorder {
-    /// For customers who come in a span of time, Unix milliseconds.
+    /// Creates a recorder for customers who arrive during the given period, in Unix milliseconds.
     pub fn new(asked: Range<u64>) -> Self {
         Self {
             kept: asked.start.saturating_sub(WARM_UP_MS)..asked.end.saturating_add(COOL_DOWN_MS),
@@ -71,34 +79,35 @@ impl Recorder {
         }
     }
 
-    /// The floor plan that was in force last.
+    /// Returns the most recent routing configuration that was active.
     pub fn plan(&self) -> Option<&Arc<FloorPlan>> {
         let plans = self.cells.values().filter_map(|heard| heard.plan.as_ref());
         let newest = plans.max_by_key(|(version, _)| *version);
         newest.map(|(_, plan)| plan)
     }
 
-    /// How many other floor plans came into force while customers count.
+    /// Returns how many times the routing configuration changed during the covered period.
     pub fn plan_changes(&self) -> usize {
         let all = || self.cells.values().flat_map(|heard| &heard.plans);
         let begins_ms = self.counted().start;
         let before = all().filter(|(at_ms, _)| *at_ms <= begins_ms);
         let before = before.map(|(_, version)| *version).max();
-        // A cluster that was founded later began with its first one.
+        // A cluster bootstrapped during the period starts with its first version.
         let first = before.or_else(|| all().map(|(_, version)| *version).min());
         let later = all().map(|(_, version)| Some(*version));
         let later: BTreeSet<_> = later.filter(|version| *version > first).collect();
         later.len()
     }
 
-    /// Conversations of the time that counts that a bot had alone.
+    /// Returns the number of conversations in the covered period that a bot handled without an
+    /// agent.
     pub fn by_bots(&self) -> u64 {
         let counted = self.counted();
         let ended = self.cells.values().flat_map(|heard| &heard.by_bot);
         ended.filter(|at_ms| counted.contains(*at_ms)).count() as u64
     }
 
-    /// How often what was heard was decided again.
+    /// Returns the counts of recomputed routing decisions, summed over all cells.
     pub fn decisions(&self) -> Decisions {
         let all = self.cells.values().map(|heard| heard.decisions);
         all.fold(Decisions::default(), |sum, one| Decisions {
@@ -108,7 +117,8 @@ impl Recorder {
         })
     }
 
-    /// The part of the time that is asked for in which every cell was heard, Unix milliseconds. Customers who come then count.
+    /// Returns the part of the requested period that the logs of all cells cover, in Unix
+    /// milliseconds. Only customers who arrive in it count toward the results.
     pub fn counted(&self) -> Range<u64> {
         let begins = self.cells.values().map(|heard| heard.begins_ms);
         let begins_ms = begins.fold(self.asked.start, u64::max);
@@ -118,7 +128,8 @@ impl Recorder {
         begins_ms..ends_ms.max(begins_ms)
     }
 
-    /// What one entry did, and the state to which it led. Those of one cell come in their order.
+    /// Records one applied entry and the resulting cell state. The entries of each cell must be
+    /// passed in log order.
     pub fn hear(&mut self, cell: &Cell, entry: &Entry, applied: &Applied) {
         let state = cell.state();
         let heard = self.cells.entry(state.meta().cell);
@@ -126,8 +137,10 @@ impl Recorder {
         heard.hear(state, entry, applied);
     }
 
-    /// Everybody, to be played from the warm-up on, with what became of them. `anew` leaves it to the intake table of that
-    /// plan to find the queue of whom none was named for. One seed gives the same patience to the same people.
+    /// Returns the workload from the start of the warm-up, with the actual outcomes.
+    ///
+    /// If `reroute_with` is set, its intake rules select the queue for customers who did not
+    /// request one. The same seed gives each customer the same patience.
     pub fn recording(&self, anew: Option<&FloorPlan>, seed: u64) -> Recording {
         let cells: BTreeMap<CellId, usize> = self.cells.keys().copied().zip(0..).collect();
         let mut people = People::default();
@@ -150,7 +163,7 @@ impl Recorder {
         let mut contacts = BTreeMap::new();
         let heard = self.cells.values();
         let mut visits: Vec<&Visit> = heard.flat_map(|heard| heard.visits.values()).collect();
-        // Whose wait is not over yet is neither served nor gone.
+        // Skip customers who are still waiting, since they have no outcome yet.
         visits.retain(|visit| visit.came_ms.is_some() && visit.waited_ms.is_some());
         let drawn = Drawn::of(&visits, seed);
         let heard = self.cells.values();
@@ -196,7 +209,8 @@ impl Recorder {
         }
     }
 
-    /// What supervisors did to queues; what they did before the warm-up they do at its first moment.
+    /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up are moved to
+    /// its start.
     fn pauses(&self, cells: &BTreeMap<CellId, usize>) -> Vec<Pause> {
         let all = self.cells.iter().flat_map(|(cell, heard)| {
             let pauses = heard.pauses.iter();
@@ -210,7 +224,8 @@ impl Recorder {
         all.collect()
     }
 
-    /// Whom supervisors put into other groups; who was in one before the warm-up is so from its first moment.
+    /// Returns the supervisors' agent reassignments. Those before the warm-up are moved to its
+    /// start.
     fn groups(&self, agents: &BTreeMap<&AgentId, usize>) -> Vec<Grouped> {
         let heard = self.cells.values();
         let mut all: Vec<_> = heard.flat_map(|heard| &heard.groups).collect();
@@ -225,7 +240,7 @@ impl Recorder {
         groups.collect()
     }
 
-    /// Agents with the cell that answered for each of them last.
+    /// Returns each agent with their most recent home cell.
     fn seats(&self) -> BTreeMap<&AgentId, (CellId, &Seat)> {
         let mut seats: BTreeMap<&AgentId, (CellId, &Seat)> = BTreeMap::new();
         for (cell, heard) in &self.cells {
@@ -239,7 +254,8 @@ impl Recorder {
         seats
     }
 
-    /// Who comes, pauses and goes from the warm-up on; how agents stood before that they stand from its first moment.
+    /// Returns the agents' duty changes from the start of the warm-up, beginning with each agent's
+    /// status at that time.
     fn duties(&self, agents: &BTreeMap<&AgentId, usize>) -> Vec<Duty> {
         let mut duties: Vec<Duty> = Vec::new();
         let mut before = BTreeMap::new();
@@ -264,7 +280,8 @@ impl Recorder {
     }
 }
 
-/// Says which rows of a plan's intake table a customer's first words and past fit, as a leader would.
+/// Returns a function that finds the intake rules that match a customer's first message and
+/// history, as a leader would.
 fn reading(plan: &FloorPlan) -> impl Fn(&Visit) -> Vec<u32> {
     let (reader, intents) = (words::compile(plan).ok().flatten(), words::learn(plan));
     move |visit| {
@@ -275,7 +292,8 @@ fn reading(plan: &FloorPlan) -> impl Fn(&Visit) -> Vec<u32> {
     }
 }
 
-/// Customers who bring the same; with the rows that they fit where their queue is found anew.
+/// Builds a contact profile from routing inputs. The matching intake rules are given only if the
+/// queue is to be selected again.
 fn contact(
     (brings, fitting): (&Brings, Option<Vec<u32>>),
     cells: &BTreeMap<CellId, usize>,
@@ -283,7 +301,8 @@ fn contact(
     let brings = brings.clone();
     let (queue, decided) = match fitting.is_some() {
         true => (brings.asked, brings.decided),
-        // What all rules together gave stands for them: with a queue that is named none is asked again.
+        // Use the recorded result of the intake rules. Naming the queue prevents them from being
+        // evaluated again.
         false => {
             let given = Decided {
                 queue: None,
@@ -306,16 +325,17 @@ fn contact(
     }
 }
 
-/// A floor to be played, and how it was.
+/// A recorded workload and its actual outcomes.
 pub struct Recording {
-    /// Who took part; times count from the beginning of the warm-up.
+    /// The workload. Times are relative to the start of the warm-up.
     pub people: People,
-    /// What became of them.
+    /// The outcomes that actually occurred.
     pub then: Played,
-    /// Cells.
+    /// The number of cells.
     pub cells: usize,
-    /// When the warm-up begins, Unix milliseconds.
+    /// The start of the warm-up, in Unix milliseconds.
     pub begins_wall_ms: u64,
-    /// Customers who come then count, in milliseconds from its beginning.
+    /// The arrival times that count toward the results, in milliseconds since the start of the
+    /// warm-up.
     pub counts: Range<u64>,
 }

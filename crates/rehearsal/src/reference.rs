@@ -1,7 +1,8 @@
-//! The same people served by plain lines: what a router is compared with.
-//! Promise: everything is known at once and costs nothing, so that no router can do better over one line; shares no code
-//! with the machines and the router that it judges.
-//! Not here: requeues, declines, channels of different cost.
+//! Idealized FIFO queues that serve the same workload, as a baseline for the real router.
+//!
+//! They have global knowledge and no latency, so no router can beat the pooled queue. They share no
+//! code with the state machines or the router. Requeues, declines and channels with different costs
+//! are not modeled.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +10,26 @@ use crate::agenda::Agenda;
 use crate::figures::{Outcome, Played};
 use crate::people::{People, Turn};
 
-/// Whose line a customer stands in.
+/// How the reference model shares agents between cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lines {
-    /// That of the own cell, whose agents serve nobody else.
+    /// Each cell has its own queue, and its agents serve only that queue.
     Apart,
-    /// One for all: the oldest first; an agent of the own cell where one is free.
+    /// One queue for all cells, oldest customer first. An available agent in the customer's cell is
+    /// preferred.
     Pooled,
-    /// The same for a company that does not care where its agents sit: whoever has least to do.
+    /// One queue for all cells, served by the least-loaded agent regardless of location.
     Blind,
 }
 
-/// Who may serve whom.
+/// Defines which agents can serve which customers.
 #[derive(Debug, Clone, Default)]
 pub struct Serves {
-    /// The kind of work of each contact.
+    /// The work type of each contact profile.
     pub kinds: Vec<usize>,
-    /// By agent, the kinds that the agent serves.
+    /// The work types that each agent can serve.
     pub agents: Vec<Vec<usize>>,
-    /// Conversations that an agent has at a time.
+    /// The maximum number of concurrent conversations per agent.
     pub slots: usize,
 }
 
@@ -52,11 +54,11 @@ struct Floor<'p> {
     lines: Lines,
     now_ms: u64,
     agenda: Agenda<Event>,
-    /// Lines by cell (one for all where pooled) and kind: customers are in the order of their coming.
+    /// Waiting customers in arrival order, by cell and work type. Pooled modes use only cell 0.
     waiting: Vec<Vec<BTreeSet<usize>>>,
-    /// Agents with a free slot: those with least work first, then by how long ago they ended some.
+    /// Agents with spare capacity, ordered by load and then by longest idle.
     free: BTreeSet<(usize, u64, usize)>,
-    /// Slots in use, by agent.
+    /// The number of concurrent conversations of each agent.
     used: Vec<usize>,
     idle_since: Vec<u64>,
     on_duty: Vec<bool>,
@@ -64,7 +66,7 @@ struct Floor<'p> {
     played: Played,
 }
 
-/// Plays a whole run.
+/// Runs a workload through the reference model.
 pub fn play(people: &People, serves: &Serves, lines: Lines) -> Played {
     let cells = people.agents.iter().map(|agent| agent.cell + 1).max();
     let homes = people.contacts.iter().map(|contact| contact.cell + 1).max();
@@ -148,7 +150,8 @@ impl Floor<'_> {
         &mut self.waiting[cell][self.serves.kinds[contact]]
     }
 
-    /// The first of those who are free, of the own cell where there is one.
+    /// Returns the best available agent for a customer, preferring the customer's cell unless the
+    /// mode is location-blind.
     fn agent_for(&self, customer: usize) -> Option<usize> {
         let contact = self.people.customers[customer].contact;
         let (kind, home) = (
@@ -180,7 +183,7 @@ impl Floor<'_> {
             .note(self.now_ms + accept_ms, Event::Accepts(customer));
     }
 
-    /// An agent who begins takes the oldest of those who wait, as many as fit.
+    /// Makes an agent available and offers them the oldest waiting customers, up to their capacity.
     fn free(&mut self, agent: usize) {
         if self.used[agent] < self.serves.slots {
             self.free.insert(self.rank(agent));
@@ -203,7 +206,8 @@ impl Floor<'_> {
         heads.min()
     }
 
-    /// A slot is free again, after work or without.
+    /// Releases one unit of an agent's capacity. `worked` is false if the customer abandoned during
+    /// the offer.
     fn gives_back(&mut self, agent: usize, worked: bool) {
         self.free.remove(&self.rank(agent));
         self.used[agent] -= 1;

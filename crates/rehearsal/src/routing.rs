@@ -1,7 +1,8 @@
-//! The benchmark of routing: the same people served by sites apart, by one line for all, and by the real machines and
-//! routers.
-//! Promise: all three see the same arrivals, patience and times; the same seed gives the same report.
-//! Not here: printing it (`cli`).
+//! The routing benchmark. It serves one workload with isolated sites, with an ideal pooled queue,
+//! and with the real state machines and routers.
+//!
+//! All three runs see the same arrivals, patience and handle times, and a given seed always
+//! produces the same report. The `cli` crate prints it.
 
 use std::panic::resume_unwind;
 use std::thread::{self, ScopedJoinHandle};
@@ -18,57 +19,63 @@ use crate::progress::{Progress, Tell};
 use crate::reference::{self, Lines};
 use crate::scenario::{Cast, SITE_COUNT, Scenario};
 
-/// The site that is lost: one whose language few others speak.
+/// The index of the site that loses its agents. Few agents at other sites speak its language.
 const LOST: usize = 1;
-/// Customers of the line that is compared with closed forms: their shares are within a hundredth.
+/// Number of customers in the steady-state runs that are compared with the Erlang formulas. This
+/// gives results within one percentage point.
 const STEADY: usize = 100_000;
-/// That line.
+/// The queue used for the steady-state runs.
 const CHATS: Line = Line {
     per_hour: 200.0,
     handle_s: 180.0,
     agents: 14,
 };
 
-/// What is run.
+/// The parameters of the benchmark.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
-    /// Who comes and works.
+    /// The scenario that generates the workload.
     pub scenario: Scenario,
-    /// How long words take between sites.
+    /// The latencies between sites.
     pub links: Links,
 }
 
-/// How much of what one line for all is better than sites apart our floor has, 1 being all of it: (apart - ours) /
-/// (apart - pooled). It is 1, too, where one line is no better.
+/// The fraction of the benefit of pooling that the real router achieves: (isolated - ours) /
+/// (isolated - pooled).
+///
+/// A value of 1 means the full benefit. It is also 1 if pooling has no benefit.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Efficiency {
-    /// Of customers who leave.
+    /// The efficiency for the abandonment rate.
     pub abandoned: f64,
-    /// Of the mean wait.
+    /// The efficiency for the mean wait.
     pub mean_wait: f64,
-    /// Of waits over 20 s.
+    /// The efficiency for the fraction of waits over 20 s.
     pub over_20_s: f64,
 }
 
-/// One floor served in three ways.
+/// The results of serving one workload in three ways.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Compared {
-    /// Each site serves its own customers alone.
+    /// The results when each site serves only its own customers.
     pub isolated: Figures,
-    /// One line, known everywhere at once: the bound.
+    /// The results of one ideal pooled queue, which is the upper bound.
     pub pooled: Figures,
-    /// The real machines and routers.
+    /// The results of the real state machines and routers.
     pub ours: Figures,
-    /// How near ours is to the bound.
+    /// How close the real router comes to the pooled queue.
     pub pooling_efficiency: Efficiency,
-    /// How many remote handlings fewer than with one line that does not prefer near agents, as a share of those. One that does serves
-    /// at home whenever somebody there is free: fewer than that have free agents elsewhere wait.
+    /// The relative reduction in remote handling compared with a location-blind pooled queue.
+    ///
+    /// The pooled queue already serves locally whenever a local agent is available. Any further
+    /// reduction would leave remote agents idle while customers wait.
     pub fewer_remote: f64,
-    /// Served by an agent of another cell in one line that does not prefer near agents, as a share of those served.
+    /// The fraction of answered customers that a location-blind pooled queue routes to an agent in
+    /// another cell.
     pub blind_remote_share: f64,
-    /// Of the customers of each site, who left: with one line, and with ours.
+    /// The abandonment rate of each site's customers, as `[pooled, ours]`.
     pub abandoned_by_site: Vec<[f64; 2]>,
-    /// What was seen of ours.
+    /// Routing statistics from the run with the real router.
     pub seen: Seen,
 }
 
@@ -90,7 +97,8 @@ impl Efficiency {
     }
 }
 
-/// Serves everybody in three ways. What the real machines do is given to `hear`.
+/// Runs a workload in all three ways. `observer` receives each entry that the real state machines
+/// apply.
 pub fn compare(cast: &Cast, (links, seed): (Links, u64), hear: Hear<'_>) -> Compared {
     let figures = |played| Figures::of(&cast.people, played, |_| true);
     let isolated = reference::play(&cast.people, &cast.serves, Lines::Apart);
@@ -126,57 +134,58 @@ pub fn compare(cast: &Cast, (links, seed): (Links, u64), hear: Hear<'_>) -> Comp
     }
 }
 
-/// The whole benchmark.
+/// The full results of the routing benchmark.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// Agents of all sites together.
+    /// The total number of agents across all sites.
     pub agents: usize,
-    /// Days.
+    /// The number of simulated days.
     pub days: usize,
-    /// Customers.
+    /// The total number of customers.
     pub customers: usize,
-    /// Between any two sites, in milliseconds.
+    /// The round-trip time between any two sites, in milliseconds.
     pub round_trip_ms: u64,
-    /// All sites at work.
+    /// The results with all sites staffed.
     #[serde(flatten)]
     pub compared: Compared,
-    /// Served by an agent of another cell, as a share of those served: ours.
+    /// The fraction of answered customers that the real router sent to an agent in another cell.
     pub remote_share: f64,
-    /// Of those who were told in which time four in five are served, the share that was: ours.
+    /// The fraction of customers who were answered within their 80th-percentile wait estimate, with
+    /// the real router.
     pub p80_hit_rate: f64,
-    /// Jain's index of agents' loads: ours.
+    /// Jain's fairness index of agent load, with the real router.
     pub jain: f64,
-    /// The same people with the agents of one site gone, its customers writing on.
+    /// The results when one site has no agents but its customers keep arriving.
     pub site_lost: Compared,
-    /// The closed forms, by themselves and beside one line of a real cell.
+    /// Erlang predictions, and their comparison with a single real cell.
     pub closed_forms: ClosedForms,
-    /// What is to be reached, and whether it is.
+    /// The benchmark's targets and whether each was met.
     pub goals: Vec<Goal>,
 }
 
-/// A share by formula and as a real cell has it.
+/// A fraction as predicted by a formula and as measured on a real cell.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Beside {
-    /// By formula.
+    /// The predicted value.
     pub formula: f64,
-    /// As served.
+    /// The measured value.
     pub served: f64,
 }
 
-/// What closed forms say: of the same customers in one line, and of a steady line with 200 chats an hour of 180 s, where they are
-/// exact.
+/// Erlang predictions for the benchmark's workload in one pooled queue, and for a steady-state
+/// queue where they are exact (200 chats per hour, AHT of 180 s).
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct ClosedForms {
-    /// All customers in one line that every agent may serve.
+    /// The predictions for all customers in one queue that every agent can serve.
     pub one_line: Expected,
-    /// Erlang-C: 14 agents, within 20 s.
+    /// The service level within 20 s for 14 agents, by Erlang C.
     pub erlang_c_within_20_s: Beside,
-    /// Erlang-A: 12 agents, a mean patience of 120 s, who leave.
+    /// The abandonment rate for 12 agents and a mean patience of 120 s, by Erlang A.
     pub erlang_a_abandoned: Beside,
 }
 
-/// Runs the benchmark: what does not depend on another result, on threads of its own. It takes minutes for each day of a hundred
-/// agents, and tells how far it is.
+/// Runs the benchmark, with independent runs on separate threads. This takes minutes per simulated
+/// day with 100 agents, so it reports progress through the callback.
 pub fn run(settings: &Settings, days: &Days, tell: Tell<'_>) -> Report {
     let Settings { scenario, links } = *settings;
     let progress = Progress::new(scenario.days as u64 * DAY_MS, tell);
@@ -186,7 +195,8 @@ pub fn run(settings: &Settings, days: &Days, tell: Tell<'_>) -> Report {
         })
     };
     let (people, compared, site_lost, closed_forms) = thread::scope(|threads| {
-        // Everybody is drawn once more: threads that share names wait for each other to count who uses them.
+        // Generate the workload again for this thread. Sharing names between threads would cause
+        // contention on their reference counts.
         let site_lost = threads.spawn(|| play(&scenario.cast(days).without(LOST), 1));
         let patient = threads.spawn(|| erlang_c(scenario.seed));
         let impatient = threads.spawn(|| erlang_a(scenario.seed));
@@ -215,7 +225,7 @@ pub fn run(settings: &Settings, days: &Days, tell: Tell<'_>) -> Report {
     }
 }
 
-/// What a thread has found.
+/// Joins a thread and returns its result, propagating any panic.
 pub(crate) fn end<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
@@ -238,7 +248,7 @@ fn erlang_a(seed: u64) -> Beside {
     }
 }
 
-/// One line as a real cell serves it.
+/// Simulates a steady-state queue on one real cell and returns its metrics.
 fn served(line: Line, patience_s: Option<f64>, seed: u64) -> Figures {
     let cast = line.cast(STEADY, patience_s, seed);
     let rules = Rules {

@@ -1,7 +1,8 @@
-//! Four sites of one company: who works there, who writes in, when.
-//! Promise: one seed gives the same people, whoever serves them; each site is staffed by the book for what is expected of
-//! each weekday, and each day is another one.
-//! Not here: how the floor is run (`floor`, `reference`).
+//! Generates a synthetic workload for a company with four sites.
+//!
+//! A given seed always produces the same customers, however they are routed. Each site is staffed
+//! by standard WFM practice for each weekday's forecast, and actual volume differs from day to day.
+//! `simulator` and `reference` run the workload.
 
 mod plan;
 mod rota;
@@ -19,7 +20,7 @@ use crate::reference::Serves;
 pub(crate) use plan::plan;
 use rota::Rota;
 
-/// A site with its language and its distance from Greenwich.
+/// A site with its language and UTC offset.
 pub(crate) struct Site {
     pub(crate) name: &'static str,
     time_zone: &'static str,
@@ -27,7 +28,7 @@ pub(crate) struct Site {
     pub(crate) language: &'static str,
 }
 
-/// They are busy at other hours.
+/// The four sites. Their peak hours differ because of their time zones.
 pub(crate) const SITES: [Site; 4] = [
     Site {
         name: "iad",
@@ -54,49 +55,52 @@ pub(crate) const SITES: [Site; 4] = [
         language: "zh",
     },
 ];
-/// How many sites there are, and languages.
+/// The number of sites, which is also the number of languages.
 pub const SITE_COUNT: usize = SITES.len();
-/// Customers of a site who write in its own language; the others share the rest.
+/// The fraction of a site's customers who use its local language. The rest are split evenly among
+/// the other languages.
 const OWN_LANGUAGE: f64 = 0.8;
-/// The mean of a conversation and of the work after it, in milliseconds.
+/// The mean duration of a conversation, in milliseconds. `WRAP_UP_MS` is the mean duration of its
+/// wrap-up.
 const HANDLE_MS: f64 = 540_000.0;
 const WRAP_UP_MS: f64 = 60_000.0;
-/// The standard deviation of both, over the mean.
+/// The coefficient of variation (standard deviation divided by mean) of both durations.
 const SPREAD: f64 = 0.8;
-/// The mean of what customers wait before they leave, in milliseconds.
+/// The mean time that customers wait before abandoning, in milliseconds.
 const PATIENCE_MS: f64 = 300_000.0;
-/// An agent who is asked accepts within these, in milliseconds.
+/// The range of times that an agent takes to accept an offer, in milliseconds.
 const ACCEPT_MS: (u64, u64) = (1_000, 5_000);
-/// Chats that an agent has at a time, as in a plan that says nothing else.
+/// Concurrent chats per agent. This matches the routing configuration's default.
 const SLOTS: usize = 4;
-/// The same day is another week for each site.
+/// The offset between sites in the arrival profile, in weeks, so that each site sees different
+/// volumes on the same day.
 const WEEKS_APART: usize = 6;
 
-/// What is played.
+/// The parameters of a synthetic workload.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// Agents of all sites together; a multiple of four.
+    /// The total number of agents across all sites. Must be a multiple of four.
     pub agents: usize,
-    /// Days.
+    /// The number of days to simulate.
     pub days: usize,
-    /// Of everything that is drawn.
+    /// The seed for all random values.
     pub seed: u64,
-    /// What it costs to be served by another site, in milliseconds of waiting.
+    /// The cost of being served by another site, expressed in milliseconds of waiting.
     pub elsewhere_ms: u64,
 }
 
-/// A scenario with everybody in it.
+/// A generated workload with its matching eligibility rules and routing configuration.
 pub struct Cast {
-    /// Who comes and who works.
+    /// The customers and agents.
     pub people: People,
-    /// Who may serve whom.
+    /// Which agents can serve which customers, for the reference model.
     pub serves: Serves,
-    /// The same as a floor plan.
+    /// The same eligibility rules as a routing configuration.
     pub plan: Arc<FloorPlan>,
 }
 
 impl Scenario {
-    /// Draws everybody.
+    /// Generates the customers, agents and schedules from an arrival profile.
     pub fn cast(&self, days: &Days) -> Cast {
         let of_site = self.agents / SITE_COUNT;
         let rota = Rota::new(days, of_site, self.days);
@@ -152,7 +156,7 @@ impl Scenario {
 }
 
 impl Cast {
-    /// The same without the agents of one site: its customers go on writing.
+    /// Returns a copy in which one site's agents never log in. Its customers keep arriving.
     #[must_use]
     pub fn without(&self, site: usize) -> Cast {
         let mut people = self.people.clone();
@@ -166,22 +170,23 @@ impl Cast {
     }
 }
 
-/// The languages of an agent: that of the site, and one of the others.
+/// Returns an agent's languages: the site's language and one other.
 fn speaks(site: usize, nth: usize) -> Vec<usize> {
     let other = (site + 1 + nth % (SITE_COUNT - 1)) % SITE_COUNT;
     vec![site, other]
 }
 
-/// The day of the record that a site has, and the milliseconds since its midnight.
+/// Converts a simulation time to a site's day in the arrival profile and the milliseconds since its
+/// local midnight.
 fn local(site: usize, at_ms: u64) -> (usize, u64) {
-    // A week ahead, so that no site begins before the first day.
+    // Add a week so that negative UTC offsets do not precede the first day.
     let ahead_ms = (WEEK as u64 * DAY_MS).saturating_add_signed(SITES[site].offset_min * 60_000);
     let local_ms = at_ms + ahead_ms;
     let day = (local_ms / DAY_MS) as usize + WEEK * WEEKS_APART * site;
     (day, local_ms % DAY_MS)
 }
 
-/// The customers of one site.
+/// Generates the customer arrivals of one site.
 struct Coming<'d> {
     days: &'d Days,
     scale: f64,
@@ -196,7 +201,7 @@ impl Coming<'_> {
         let mut begins_ms = 0;
         while begins_ms < self.end_ms {
             let (day, since_ms) = local(self.site, begins_ms);
-            // A part that has begun before all did is cut.
+            // The first interval is shortened if it began before the start of the run.
             let lasts_ms = part_ms - since_ms % part_ms;
             let count = self.days.count(day, (since_ms / part_ms) as usize) * self.scale;
             let gap_ms = || exponential_ms(random, part_ms as f64 / count);
@@ -228,5 +233,5 @@ pub(crate) fn name<T: FromStr>(text: &str) -> T
 where
     T::Err: std::fmt::Debug,
 {
-    text.parse().expect("names of a scenario are well formed")
+    text.parse().expect("scenario names are valid")
 }

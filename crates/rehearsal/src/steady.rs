@@ -1,6 +1,6 @@
-//! One line in a steady state, for which there are closed forms.
-//! Promise: the same equal agents and random customers that the formulas speak of.
-//! Not here: the formulas (`erlang`).
+//! Generates a steady-state workload for a single queue.
+//!
+//! It has the identical agents and Poisson arrivals that the formulas in `erlang` assume.
 
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ use crate::people::{Agent, Contact, Customer, Duty, People, Turn};
 use crate::reference::Serves;
 use crate::scenario::{Cast, SITES, name, plan};
 
-/// Longer than anybody waits.
+/// A mean patience so long that no customer abandons.
 const PATIENT_MS: f64 = 1e12;
 
 impl Line {
-    /// So many customers of this line, whose patience has this mean in seconds, or no end.
+    /// Generates `customers` arrivals for this queue. `patience_s` is their mean patience in
+    /// seconds, or `None` if they never abandon.
     pub fn cast(&self, customers: usize, patience_s: Option<f64>, seed: u64) -> Cast {
         let random = Random::from_seed(seed);
         let site = &SITES[0];

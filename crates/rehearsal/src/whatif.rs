@@ -1,6 +1,9 @@
-//! What would have been with another floor plan: recorded customers and agents, played again by the real machines.
-//! Promise: the same people, days and seed for both plans; how near a rehearsal comes to what was is told beside it.
-//! Not here: who took part (`recorded`).
+//! What-if analysis: replays recorded customers and agents through the real state machines under a
+//! changed routing configuration.
+//!
+//! The original and changed configurations are replayed with the same workload and seed. The actual
+//! results are reported too, which shows how accurate the replay is. The workload comes from
+//! `recording`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,102 +23,110 @@ use crate::progress::{Progress, Tell};
 use crate::recorded::{KNOWN_MS, NotWhole, Recorder, Recording};
 use crate::routing::end;
 
-/// Of what nobody can know.
+/// The seed for sampling values that the journal does not contain.
 const SEED: u64 = 1;
-/// Longer than any time that is played: ten years.
+/// A timeout longer than any replay (ten years).
 const NEVER_MS: u64 = 3_650 * DAY_MS;
 
-/// What became of those who came to one queue.
+/// The results for one queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueTold {
-    /// Customers who came.
+    /// The number of customers who entered the queue.
     pub came: u64,
-    /// Of these: served.
+    /// The number of customers who were answered.
     pub served: u64,
-    /// Of these: left while waiting.
+    /// The number of customers who abandoned while waiting.
     pub left: u64,
-    /// Their service level, in hundredths of a percent; `None` for none. All three floors are measured by the new plan's
-    /// objective for the queue.
+    /// The service level in hundredths of a percent, or `None` if it is undefined. All three result
+    /// sets use the queue's objective from the changed routing configuration.
     pub service_level: Option<u32>,
-    /// Served within this time counts as in, in milliseconds.
+    /// The service level threshold, in milliseconds.
     pub within_ms: u64,
-    /// Which of the six definitions it is, as the manual numbers them; 0 where no plan has the queue.
+    /// Which of the six service level definitions applies, as numbered in the manual. 0 if neither
+    /// routing configuration has the queue.
     pub definition: u32,
-    /// The mean wait, that of those who left included, in milliseconds.
+    /// The mean wait in milliseconds, including customers who abandoned.
     pub mean_wait_ms: u64,
 }
 
-/// What became of everybody.
+/// The results for all customers in one actual or simulated run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Told {
-    /// Served.
+    /// The number of customers who were answered.
     pub served: u64,
-    /// Left while waiting.
+    /// The number of customers who abandoned while waiting.
     pub left: u64,
-    /// Not let in: their queue was full, paused or closed, or there is no such account. Who came again is counted once.
+    /// The number of customers refused because their queue was full, paused or closed, or the
+    /// channel account does not exist. A customer who retried counts once.
     pub refused: u64,
-    /// The mean wait, that of those who left included, in milliseconds.
+    /// The mean wait in milliseconds, including customers who abandoned.
     pub mean_wait_ms: u64,
-    /// Four in five waited no longer, in milliseconds.
+    /// The 80th-percentile wait, in milliseconds.
     pub p80_wait_ms: u64,
-    /// Who waited while somebody was served who had come to the same queue later.
+    /// The number of customers who were still waiting when a later arrival in the same queue was
+    /// answered.
     pub overtaken: u64,
-    /// Served by an agent whom another site's cell answers for.
+    /// The number of customers served by an agent in another site's cell.
     pub elsewhere: u64,
-    /// Jain's index of agents' loads: 1 where all are equal.
+    /// Jain's fairness index of agent load, where 1 means equal load.
     pub fairness: f64,
-    /// By queue.
+    /// The results for each queue, by name.
     pub queues: BTreeMap<String, QueueTold>,
 }
 
-/// Three floors side by side.
+/// The result of a what-if analysis: the actual run, a baseline replay, and a replay with the
+/// changed routing configuration.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Answer {
-    /// Customers who came in the time that was asked for.
+    /// The number of customers who arrived in the requested period.
     pub customers: u64,
-    /// Agents who took work.
+    /// The number of agents who were on duty.
     pub agents: usize,
-    /// As it was.
+    /// The actual results.
     pub was: Told,
-    /// Played again with the plan that was in force: how near a rehearsal comes.
+    /// The results of a replay with the original routing configuration. Compare them with `was` to
+    /// see how accurate the replay is.
     pub again: Told,
-    /// With the changed plan.
+    /// The results of a replay with the changed routing configuration.
     pub changed: Told,
-    /// Queues were found anew, by an intake table that asks for older conversations of a customer than are known here: those that
-    /// ended more than a week before.
+    /// True if queues were selected again by intake rules that look further back than the one week
+    /// of customer history that is available.
     pub without_older: bool,
-    /// Conversations that a bot had alone. They came to no line, so that no plan changes them; they are in no other figure.
+    /// The number of conversations that a bot handled without an agent. They never entered a queue,
+    /// so routing does not affect them and no other metric includes them.
     pub by_bots: u64,
-    /// How many other floor plans came into force in that time: all of it was played again with the last one.
+    /// How many times the routing configuration changed during the period. The baseline replay uses
+    /// the last version throughout.
     pub plan_changes: usize,
-    /// Agents whom the changed plan alone has, without a shift that says when they would have been there: they serve nobody.
+    /// Agents who exist only in the changed routing configuration and have no shift. They handle no
+    /// conversations in the replay.
     pub never_there: Vec<String>,
 }
 
-/// Why there is no answer.
+/// An error from a what-if analysis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
-    /// A part of the floor is missing, so that every figure would be wrong.
+    /// The journals do not cover the whole cluster, so every metric would be wrong.
     #[error(transparent)]
     NotWhole(#[from] NotWhole),
-    /// Nobody came then.
-    #[error("no customer came to a line in that time")]
+    /// No customers arrived in the requested period.
+    #[error("no customers entered a queue in the requested period")]
     Nobody,
-    /// The changed plan cannot be applied.
-    #[error("the floor plan has faults")]
+    /// The changed routing configuration is invalid.
+    #[error("the routing configuration is invalid")]
     Faulty {
-        /// `line:column: what is wrong`, in order.
+        /// The validation errors in order, each formatted as `line:column: message`.
         faults: Vec<String>,
     },
 }
 
-/// Reads the changed plan.
+/// Parses and validates the changed routing configuration.
 ///
 /// # Errors
-/// Every fault with its place.
+/// Returns every validation error with its line and column.
 pub fn plan(text: &str) -> Result<FloorPlan, NoAnswer> {
     wire::floor::parse_with(text, router::check_plan).map_err(|faults| {
         let told = faults.iter().map(|fault| {
@@ -131,18 +142,19 @@ pub fn plan(text: &str) -> Result<FloorPlan, NoAnswer> {
     })
 }
 
-/// Plays what was recorded with the plan that was in force and with the changed one.
+/// Replays the recording with both the original and the changed routing configuration.
 ///
 /// # Errors
-/// When nobody came, or a cell was not read.
+/// Fails if no customers arrived or a cell was not read.
 pub fn ask(recorder: &Recorder, changed: FloorPlan, links: Links) -> Result<Answer, NoAnswer> {
     ask_telling(recorder, changed, (links, &|_| {}))
 }
 
-/// The same, with word of how far it is: it takes minutes for each day of a hundred agents. Each floor has a thread of its own.
+/// Like [`analyze`], but reports progress. A replay takes minutes per simulated day with 100
+/// agents. The two replays run on separate threads.
 ///
 /// # Errors
-/// As [`ask`].
+/// The same as for [`analyze`].
 pub fn ask_telling(
     recorder: &Recorder,
     changed: FloorPlan,
@@ -184,10 +196,11 @@ pub fn ask_telling(
     })
 }
 
-/// Who plays.
+/// The workloads for the two replays.
 struct Players {
     same: Recording,
-    /// With the changed plan, where that finds queues anew or has agents whom nobody knew.
+    /// A separate workload for the changed routing configuration, if it selects queues differently
+    /// or adds agents.
     other: Option<Recording>,
     without_older: bool,
     never_there: Vec<String>,
@@ -225,15 +238,17 @@ impl Players {
     }
 }
 
-/// A plan for people whose acts are known. Not every word of a customer is played, so nobody is taken for silent or gone who
-/// is not said to be.
+/// Returns a copy of the routing configuration with idle timers disabled. Not every customer
+/// message is replayed, so customers must not time out as idle or disconnected unless the recording
+/// says so.
 fn for_recorded(plan: &FloorPlan) -> FloorPlan {
     let mut plan = plan.clone();
     for queue in plan.queues.values_mut() {
         (queue.timers.silent_warn_ms, queue.timers.silent_hold_ms) = (NEVER_MS, NEVER_MS);
     }
     for channel in plan.channels.values_mut() {
-        // The time for customers whose clients were never seen, as nobody's is here.
+        // This timeout applies to customers whose client never connected, which is true of all
+        // simulated customers.
         channel.gone_our_fault_ms = NEVER_MS;
     }
     plan
@@ -257,12 +272,13 @@ fn played(
     told(recording, &played, measure)
 }
 
-/// By what queues are measured, on all three floors alike: two objectives would make two numbers of one floor.
+/// Selects the service level objectives. All three result sets use the same ones, so that they are
+/// comparable.
 #[derive(Clone, Copy)]
 struct Measure<'p> {
-    /// Its objectives count.
+    /// The changed routing configuration, whose objectives take precedence.
     changed: &'p FloorPlan,
-    /// And those of this one for what the changed plan lacks.
+    /// The original routing configuration, used for anything that the changed one lacks.
     before: &'p FloorPlan,
 }
 
@@ -276,7 +292,7 @@ impl<'p> Measure<'p> {
         rules.next().map(|rules| &rules.service_level)
     }
 
-    /// Who left an account sooner has hardly waited, in milliseconds.
+    /// Returns the short-abandon threshold of a channel account, in milliseconds.
     fn short_ms(self, account: &AccountId) -> u64 {
         let mut channels = self.plans().filter_map(|plan| {
             let account = plan.accounts.get(account)?;
@@ -288,12 +304,13 @@ impl<'p> Measure<'p> {
     }
 }
 
-/// What is summed up of one queue.
+/// Running totals for one queue.
 #[derive(Default)]
 struct Sums {
     totals: Totals,
     waited_ms: u64,
-    /// In the order of coming, the end of each wait and the agent's accept.
+    /// For each customer in arrival order, when the wait ended and when an agent accepted, if one
+    /// did.
     line: Vec<(u64, Option<u64>)>,
 }
 
@@ -328,7 +345,7 @@ impl Sums {
     }
 }
 
-/// The figures of those who came in the time that counts.
+/// Computes the results for customers who arrived in the measured period.
 fn told(recording: &Recording, played: &Played, measure: Measure<'_>) -> Told {
     let people = &recording.people;
     let mut told = Told {
@@ -374,7 +391,7 @@ fn told(recording: &Recording, played: &Played, measure: Measure<'_>) -> Told {
     told
 }
 
-/// Four in five of these waits are no longer.
+/// Returns the 80th percentile of the waits, or 0 if there are none.
 fn four_in_five_ms(mut waits: Vec<u64>) -> u64 {
     waits.sort_unstable();
     let count = (waits.len() * 4).div_ceil(5);
@@ -382,8 +399,8 @@ fn four_in_five_ms(mut waits: Vec<u64>) -> u64 {
     last.copied().unwrap_or(0)
 }
 
-/// Of a line in the order of coming, each with the end of the wait and the agent's accept: for how many somebody was served
-/// earlier who came later.
+/// Counts the customers who were still waiting when a later arrival was answered. The input is in
+/// arrival order, with each customer's end of wait and accept time.
 fn overtaken(line: &[(u64, Option<u64>)]) -> u64 {
     let mut earliest_ms = u64::MAX;
     let mut count = 0;

@@ -1,4 +1,4 @@
-//! Claims about what journals of several nodes tell together.
+//! Tests for merging the journals of several nodes.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,13 @@ use domain::plan::{Residency, VersionedPlan};
 use super::*;
 use crate::recorded::each_once;
 
-/// Logs of these cells, whose clocks are those of the entries that are heard.
+/// Returns the argument for a directory with logs of these cells and no timestamps beyond the
+/// observed entries.
 fn logs(cells: impl IntoIterator<Item = u32>) -> (impl IntoIterator<Item = CellId>, u64) {
     (cells.into_iter().map(CellId), 0)
 }
 
-/// What the directories of nodes tell that have replicas of these cells alone, out of four.
+/// Returns one recorder per node, where each node has replicas of only the given cells out of four.
 fn heard_apart<const N: usize>(cast: &Cast, replicas: [Range<u32>; N]) -> [Recorder; N] {
     let mut nodes = replicas.map(|cells| (cells, Recorder::new(HOUR_MS..48 * HOUR_MS)));
     play_heard(
@@ -41,7 +42,8 @@ fn heard_apart<const N: usize>(cast: &Cast, replicas: [Range<u32>; N]) -> [Recor
     })
 }
 
-/// Four sites with a node and a cell each; a cell has replicas at its own site and at the next two.
+/// Returns a cluster of four sites, each with one node and one cell. Each cell has replicas at its
+/// own site and the next two.
 fn four_cells(cluster: &str) -> Control {
     let sites = ["bos", "fra", "nrt", "syd"];
     let id = |at: usize| NodeId(at as u64 % 4 + 1);
@@ -91,7 +93,7 @@ fn node(site: &str) -> Node {
 }
 
 #[test]
-fn journals_of_several_nodes_tell_of_one_floor_and_one_that_lacks_a_cell_is_refused() {
+fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
     let (cast, whole) = recorded();
     let asked = |recorder: &Recorder| ask(recorder, (*cast.plan).clone(), LINKS);
     let [mut one, other] = heard_apart(cast, [1..4, 2..5]);
@@ -104,7 +106,7 @@ fn journals_of_several_nodes_tell_of_one_floor_and_one_that_lacks_a_cell_is_refu
     assert_eq!(asked(&one), asked(whole));
 }
 
-/// What a log tells in which each of these cells has an entry at its hour; the first one has the given number.
+/// Returns a recorder in which each cell has one entry, with index `first`, at the given hour.
 fn quiet(first: u64, cells: &[(u32, u64)]) -> Recorder {
     let mut recorder = Recorder::new(HOUR_MS..48 * HOUR_MS);
     for (id, hour) in cells {
@@ -113,7 +115,7 @@ fn quiet(first: u64, cells: &[(u32, u64)]) -> Recorder {
     recorder
 }
 
-/// An entry of a cell at its hour.
+/// Applies and records one entry of a cell at the given hour.
 fn logged(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u64, Command)) {
     let mut cell = Cell::new(CellId(id));
     let entry = Entry {
@@ -125,7 +127,8 @@ fn logged(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u6
     recorder.hear(&cell, &entry, &applied);
 }
 
-/// Cell 1 wants an agent of cell 2 for the conversation that this entry of its log began.
+/// Returns a remote agent request from cell 1 to cell 2, for the conversation created at log index
+/// `index`.
 fn wanted(index: u64) -> Command {
     let cell = CellId(1);
     Command::Reserve(Reserve {
@@ -155,7 +158,7 @@ fn wanted(index: u64) -> Command {
 }
 
 #[test]
-fn a_replica_that_lagged_behind_in_one_cell_tells_of_it_as_far_as_it_had_come() {
+fn lagging_replica_limits_covered_period() {
     let counted = |conversation| {
         let mut recorder = quiet(1, &[(1, 6), (2, 10)]);
         logged(&mut recorder, (2, 2), (20, wanted(conversation)));
@@ -163,12 +166,12 @@ fn a_replica_that_lagged_behind_in_one_cell_tells_of_it_as_far_as_it_had_come() 
         recorder.has_read((None, None), logs([1, 2]));
         recorder.counted()
     };
-    assert_eq!(counted(1), HOUR_MS..30 * HOUR_MS, "it was quiet");
-    assert_eq!(counted(900), HOUR_MS..6 * HOUR_MS, "others know of more");
+    assert_eq!(counted(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
+    assert_eq!(counted(900), HOUR_MS..6 * HOUR_MS, "another cell saw later entries");
 }
 
 #[test]
-fn each_cell_is_heard_once_from_where_all_of_it_stands() {
+fn each_cell_is_read_from_most_complete_directory() {
     let held = |cells: &[(u32, u64, u64)]| {
         let held = cells.iter();
         held.map(|(cell, first, last)| (CellId(*cell), *first..=*last))
@@ -182,12 +185,12 @@ fn each_cell_is_heard_once_from_where_all_of_it_stands() {
         .iter()
         .map(|cells| cells.iter().map(|cell| cell.0).collect())
         .collect();
-    // Of the second cell each has something that the other lacks.
+    // For cell 2, each directory has entries that the other lacks.
     assert_eq!(wanted, [vec![1, 2], vec![2], vec![3, 4]]);
 }
 
 #[test]
-fn a_quiet_cell_is_whole_beside_one_that_is_heard_from_another_directory() {
+fn idle_cell_is_covered_up_to_latest_entry_of_its_node() {
     let counted = |newest_ms| {
         let mut recorder = quiet(1, &[(1, 6)]);
         let cells = [CellId(1), CellId(2)];
@@ -199,7 +202,7 @@ fn a_quiet_cell_is_whole_beside_one_that_is_heard_from_another_directory() {
 }
 
 #[test]
-fn who_came_after_the_end_of_an_older_copy_is_left_out() {
+fn arrivals_after_end_of_older_copy_are_excluded() {
     let cast = busy_line(|_, _| {});
     let mut recorder = heard(&cast, 1);
     recorder.has_read((None, None), logs([1]));
@@ -215,14 +218,14 @@ fn who_came_after_the_end_of_an_older_copy_is_left_out() {
 }
 
 #[test]
-fn nobody_came_to_a_cell_before_it_was_founded_and_somebody_may_have_to_one_whose_log_begins_later()
+fn truncated_log_delays_covered_period_but_new_cell_does_not()
 {
     let begins = |first| quiet(first, &[(1, 5)]).counted().start;
     assert_eq!([1, 2].map(begins), [HOUR_MS, 5 * HOUR_MS]);
 }
 
 #[test]
-fn floor_plans_that_came_into_force_in_the_time_are_counted() {
+fn counts_config_changes_within_period() {
     let plan = Arc::new(plan(wire::floor::SAMPLE).unwrap());
     let mut recorder = Recorder::new(HOUR_MS..3 * HOUR_MS);
     let mut cell = Cell::new(CellId(1));
@@ -239,11 +242,11 @@ fn floor_plans_that_came_into_force_in_the_time_are_counted() {
         let applied = cell.apply(LogIndex(version), &entry);
         recorder.hear(&cell, &entry, &applied);
     }
-    assert_eq!(recorder.plan_changes(), 1, "the first one was there before");
+    assert_eq!(recorder.plan_changes(), 1, "the first version predates the period");
 }
 
 #[test]
-fn a_cell_that_the_node_has_left_meanwhile_is_missed() {
+fn cell_that_node_has_left_is_reported_missing() {
     let read = |node| {
         let mut recorder = quiet(1, &[(1, 30), (2, 6), (3, 29), (4, 30)]);
         recorder.has_read((Some(NodeId(node)), Some(four_cells("ours"))), logs(0..5));
@@ -254,29 +257,29 @@ fn a_cell_that_the_node_has_left_meanwhile_is_missed() {
         nodes: vec!["fra-n1".to_owned()],
     };
     assert_eq!(read(1), Err(missing));
-    // The one that the third node has left tells as much as all others.
+    // The cell that node 3 has left is as up to date as the others.
     assert_eq!(read(3), Ok(()));
 }
 
 #[test]
-fn a_node_without_any_cell_is_told_who_has_them() {
+fn missing_cells_error_lists_nodes_that_have_them() {
     let mut recorder = Recorder::new(0..1);
     recorder.has_read((None, Some(four_cells("ours"))), logs(0..1));
     let plan = plan(wire::floor::SAMPLE).unwrap();
     let Err(NoAnswer::NotWhole(NotWhole::Missing { cells, nodes })) = ask(&recorder, plan, LINKS)
     else {
-        panic!("nothing is missed");
+        panic!("expected a missing cells error");
     };
     assert_eq!(cells.len(), 4);
     assert_eq!(
         nodes,
         ["bos-n1", "fra-n1"],
-        "together they have all of them"
+        "together these nodes have every cell"
     );
 }
 
 #[test]
-fn what_nodes_of_two_clusters_tell_is_not_joined() {
+fn journals_of_different_clusters_are_rejected() {
     let of = |cluster| {
         let mut recorder = Recorder::new(0..1);
         recorder.has_read((None, Some(four_cells(cluster))), logs(0..5));

@@ -1,4 +1,4 @@
-//! Claims about customers who come back, those whose first words find the queue, and those who come by a bot.
+//! Tests for returning customers, routing by first message, and bot conversations.
 
 use domain::cell::Cell;
 use domain::cell::command::{Command, Open};
@@ -9,7 +9,7 @@ use super::*;
 use crate::people::ServedBefore;
 
 #[test]
-fn who_came_back_to_the_agent_of_the_last_time_does_so_again() {
+fn last_agent_routing_is_reproduced() {
     let cast = busy_line(|cast, plan| {
         let queue = cast.people.contacts[0].queue.clone().unwrap();
         plan.queues.get_mut(&queue).unwrap().sticky = Some(Sticky {
@@ -36,7 +36,7 @@ fn who_came_back_to_the_agent_of_the_last_time_does_so_again() {
     assert!(answer.was.fairness < answer.changed.fairness, "{answer:?}");
 }
 
-/// What a journal tells of these people where their openings say something else.
+/// Records a workload after modifying each open command with `change`.
 fn heard_otherwise(cast: &Cast, change: impl Fn(&mut Open)) -> Recorder {
     let mut entries = Vec::new();
     play_heard(&cast.people, &rules(cast, 1), &mut |cell, entry, _| {
@@ -54,7 +54,7 @@ fn heard_otherwise(cast: &Cast, change: impl Fn(&mut Open)) -> Recorder {
     recorder
 }
 
-/// One customer, who asks for no queue.
+/// Records one customer who returns every half hour and never requests a queue.
 fn zoe_comes_each_half_hour() -> Recorder {
     let line = Line {
         per_hour: 2.0,
@@ -62,7 +62,7 @@ fn zoe_comes_each_half_hour() -> Recorder {
         agents: 2,
     };
     let mut cast = line.cast(80, None, 5);
-    // One after the other, so that each conversation has ended when the next one begins.
+    // Space the arrivals so that each conversation ends before the next one starts.
     let times = (1..).map(|nth| nth * HOUR_MS / 2);
     for (one, at_ms) in cast.people.customers.iter_mut().zip(times) {
         one.at_ms = at_ms;
@@ -72,7 +72,7 @@ fn zoe_comes_each_half_hour() -> Recorder {
 }
 
 #[test]
-fn a_queue_that_lets_returning_customers_wait_can_be_tried_where_none_did() {
+fn previous_agent_is_recorded_without_last_agent_routing() {
     let recorder = zoe_comes_each_half_hour();
     let courses = recorder.recording(None, SEED).people.courses;
     let known = courses.iter().filter(|one| one.served_before.is_some());
@@ -80,7 +80,8 @@ fn a_queue_that_lets_returning_customers_wait_can_be_tried_where_none_did() {
     assert!(known.count() * 2 > courses.len());
 }
 
-/// The same plan with a row that leads whoever fits it to the German queue.
+/// Returns a copy of the routing configuration with an intake rule that sends matching customers to
+/// the German queue.
 fn with_row(plan: &FloorPlan, words: WordRule) -> FloorPlan {
     let mut plan = plan.clone();
     plan.intake.push(IntakeRule {
@@ -90,7 +91,8 @@ fn with_row(plan: &FloorPlan, words: WordRule) -> FloorPlan {
     plan
 }
 
-/// How many came to the German queue with a plan, and how many to all.
+/// Returns the number of arrivals in the German queue under a routing configuration, and the total
+/// number of arrivals.
 fn german(recorder: &Recorder, plan: FloorPlan) -> (u64, u64) {
     let answer = ask(recorder, plan, LINKS).unwrap();
     let came = answer.changed.queues.get("de").map(|queue| queue.came);
@@ -98,7 +100,7 @@ fn german(recorder: &Recorder, plan: FloorPlan) -> (u64, u64) {
 }
 
 #[test]
-fn first_words_are_read_by_the_rows_of_the_new_plan() {
+fn changed_intake_rules_match_first_messages() {
     let cast = busy_line(|cast, _| cast.people.contacts[0].queue = None);
     let recorder = heard_otherwise(&cast, |open| {
         let nth: usize = open.customer.as_str().parse().unwrap();
@@ -113,13 +115,13 @@ fn first_words_are_read_by_the_rows_of_the_new_plan() {
         let (came, all) = german(&recorder, with_row(&cast.plan, words));
         (4 * came + all / 2) / all
     };
-    assert_eq!(share(&["refund*"]), 1, "quarters of all");
+    assert_eq!(share(&["refund*"]), 1, "measured in quarters of all customers");
     assert_eq!(share(&["refund*", "退款"]), 2);
     assert_eq!(share(&["invoice"]), 0);
 }
 
 #[test]
-fn what_customers_came_for_before_is_known_to_the_rows_of_the_new_plan() {
+fn changed_intake_rules_see_contact_history() {
     let recorder = zoe_comes_each_half_hour();
     let plan = recorder.plan().unwrap();
     let with = |count_min, within_ms| {
@@ -143,7 +145,7 @@ fn what_customers_came_for_before_is_known_to_the_rows_of_the_new_plan() {
 }
 
 #[test]
-fn whom_a_bot_had_alone_is_counted_and_waits_in_no_line() {
+fn bot_only_conversations_are_counted_but_not_queued() {
     let recorder = heard_otherwise(&busy_line(|_, _| {}), |open| open.bot_first = true);
     assert!(recorder.by_bots() > 20, "{}", recorder.by_bots());
     assert!(recorder.recording(None, SEED).people.customers.is_empty());

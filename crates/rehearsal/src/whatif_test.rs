@@ -1,4 +1,4 @@
-//! Claims about what would have been, on a floor whose every entry is known because it was rehearsed.
+//! Tests for what-if analysis. The recordings come from the simulator, so every log entry is known.
 
 use std::ops::Range;
 use std::sync::{Mutex, OnceLock};
@@ -28,7 +28,7 @@ const LINKS: Links = Links {
 };
 const HOUR_MS: u64 = 3_600_000;
 
-/// A day of four sites, heard from its second hour on; all tests ask the same one.
+/// Returns one day at four sites, recorded from the second hour on. All tests share this recording.
 fn recorded() -> &'static (Cast, Recorder) {
     static RECORDED: OnceLock<(Cast, Recorder)> = OnceLock::new();
     RECORDED.get_or_init(record)
@@ -46,7 +46,7 @@ fn record() -> (Cast, Recorder) {
     (cast, recorder)
 }
 
-/// What a journal tells of these people.
+/// Simulates a workload and records its log entries.
 fn heard(cast: &Cast, cells: usize) -> Recorder {
     heard_of(HOUR_MS..48 * HOUR_MS, cast, cells)
 }
@@ -73,7 +73,7 @@ fn rules(cast: &Cast, cells: usize) -> Rules {
     }
 }
 
-/// One site with two agents for a call at a time, and more customers than they can serve.
+/// Returns an overloaded site with two agents who each handle one conversation at a time.
 fn busy_line(change: impl FnOnce(&mut Cast, &mut FloorPlan)) -> Cast {
     let line = Line {
         per_hour: 50.0,
@@ -87,7 +87,7 @@ fn busy_line(change: impl FnOnce(&mut Cast, &mut FloorPlan)) -> Cast {
     cast
 }
 
-/// The first way in which customers come, as every third of them does otherwise.
+/// Gives every third customer a modified copy of the first contact profile.
 fn every_third_comes_otherwise(cast: &mut Cast, change: impl FnOnce(&mut crate::people::Contact)) {
     let mut other = cast.people.contacts[0].clone();
     change(&mut other);
@@ -96,7 +96,7 @@ fn every_third_comes_otherwise(cast: &mut Cast, change: impl FnOnce(&mut crate::
     customers.step_by(3).for_each(|one| one.contact = 1);
 }
 
-/// The same floor, where half of the agents know the site's own language alone.
+/// Returns a copy of the routing configuration in which half of the agents speak only one language.
 fn poorer(plan: &FloorPlan) -> FloorPlan {
     let mut plan = plan.clone();
     for agent in plan.agents.values_mut().step_by(2) {
@@ -112,7 +112,7 @@ fn poorer(plan: &FloorPlan) -> FloorPlan {
 }
 
 #[test]
-fn with_the_plan_that_was_in_force_everybody_fares_as_they_did() {
+fn unchanged_config_reproduces_actual_outcomes() {
     let (cast, recorder) = recorded();
     let answer = ask(recorder, (*cast.plan).clone(), LINKS).unwrap();
     assert!(answer.customers > 500, "{}", answer.customers);
@@ -127,12 +127,12 @@ fn with_the_plan_that_was_in_force_everybody_fares_as_they_did() {
     assert!(decisions.choices > 0);
     assert_eq!(
         decisions.choices_otherwise, 0,
-        "each carries what it went by"
+        "each request logs the inputs of its decision"
     );
 }
 
 #[test]
-fn who_waits_for_the_answer_hears_how_far_it_is() {
+fn analysis_reports_progress() {
     let cast = busy_line(|_, _| {});
     let percents = Mutex::new(Vec::new());
     let tell = |done: u64| percents.lock().unwrap().push(done);
@@ -144,7 +144,7 @@ fn who_waits_for_the_answer_hears_how_far_it_is() {
 }
 
 #[test]
-fn who_went_before_others_by_a_rule_or_a_service_does_so_again() {
+fn priority_from_intake_rule_or_hook_is_reproduced() {
     let by_service = busy_line(|cast, _| {
         every_third_comes_otherwise(cast, |contact| {
             contact.decided = Some(Decided {
@@ -180,7 +180,7 @@ fn who_went_before_others_by_a_rule_or_a_service_does_so_again() {
 }
 
 #[test]
-fn a_row_for_good_customers_is_tried_with_those_who_were_good_customers() {
+fn new_priority_rule_uses_recorded_customer_attributes() {
     let level = || AttributeId::new("level").unwrap();
     let gold = || vec!["gold".to_owned()];
     let line = busy_line(|cast, plan| {
@@ -214,9 +214,10 @@ fn a_row_for_good_customers_is_tried_with_those_who_were_good_customers() {
 }
 
 #[test]
-fn an_agent_who_is_new_in_the_plan_works_the_shift_and_who_has_none_is_named() {
+fn new_agent_works_shift_or_is_reported_as_unscheduled() {
     let cast = busy_line(|_, _| {});
-    // No shift begins before 1970, and one that has begun by then is not seen.
+    // Move the recording three days later. No shift starts before 1970, so one already running at
+    // the epoch would be missed.
     let mut recorder = Recorder::new(73 * HOUR_MS..120 * HOUR_MS);
     play_heard(
         &cast.people,
@@ -243,7 +244,7 @@ fn an_agent_who_is_new_in_the_plan_works_the_shift_and_who_has_none_is_named() {
     };
     let without = with(None);
     assert_eq!(without.never_there, ["ana"]);
-    assert_eq!(without.changed, without.again, "she serves nobody");
+    assert_eq!(without.changed, without.again, "an agent without a shift handles nothing");
     let hired = with(Some(name("always")));
     assert!(hired.never_there.is_empty());
     assert_eq!(hired.again, without.again);
@@ -251,11 +252,12 @@ fn an_agent_who_is_new_in_the_plan_works_the_shift_and_who_has_none_is_named() {
 }
 
 #[test]
-fn who_has_gone_home_is_missing_again() {
+fn agent_logout_is_reproduced() {
     let late = busy_line(|cast, plan| {
         let queue = cast.people.contacts[0].queue.clone().unwrap();
         let rules = plan.queues.get_mut(&queue).unwrap();
-        // The second agent serves who has waited for long, and at once where the first is not there.
+        // The second agent takes customers after a long wait, or immediately if the first agent is
+        // logged out.
         rules.requires.push(Requirement::Tier(1));
         rules.widen = vec![Widening {
             after_ms: HOUR_MS,
@@ -275,7 +277,7 @@ fn who_has_gone_home_is_missing_again() {
 }
 
 #[test]
-fn who_is_served_by_an_agent_who_came_to_work_after_the_time_has_not_left() {
+fn customer_served_after_period_is_not_abandoned() {
     let cast = busy_line(|cast, _| {
         let customers = cast.people.customers.iter_mut();
         customers.for_each(|one| one.patience_ms = 48 * HOUR_MS);
@@ -287,12 +289,12 @@ fn who_is_served_by_an_agent_who_came_to_work_after_the_time_has_not_left() {
 }
 
 #[test]
-fn who_waits_when_the_time_is_over_waits_among_those_who_came_later() {
+fn customers_waiting_at_period_end_compete_with_later_arrivals() {
     let cast = busy_line(|_, _| {});
     let recorder = heard_of(HOUR_MS..3 * HOUR_MS, &cast, 1);
     let answer = ask(&recorder, (*cast.plan).clone(), LINKS).unwrap();
     assert!((50..200).contains(&answer.customers), "{answer:?}");
-    // Agents' loads are those of the hours before and after it too.
+    // Fairness also includes agent load during the warm-up and cool-down.
     let fairness = answer.was.fairness;
     let again = Told {
         fairness,
@@ -302,7 +304,7 @@ fn who_waits_when_the_time_is_over_waits_among_those_who_came_later() {
 }
 
 #[test]
-fn who_was_not_let_in_is_told_and_comes_again() {
+fn refused_customers_are_counted_and_replayed() {
     let full = busy_line(|cast, plan| {
         let queue = cast.people.contacts[0].queue.clone().unwrap();
         plan.queues.get_mut(&queue).unwrap().waiting_max = 2;
@@ -320,7 +322,7 @@ fn who_was_not_let_in_is_told_and_comes_again() {
 }
 
 #[test]
-fn a_queue_that_a_supervisor_paused_is_paused_again() {
+fn queue_pause_is_reproduced() {
     let paused = busy_line(|cast, _| {
         let queue = cast.people.contacts[0].queue.clone().unwrap();
         let pause = |(hour, begins)| Pause {
@@ -337,14 +339,14 @@ fn a_queue_that_a_supervisor_paused_is_paused_again() {
 }
 
 #[test]
-fn whom_a_supervisor_put_into_another_group_serves_its_customers_again() {
+fn agent_reassignment_is_reproduced() {
     let helped = busy_line(|cast, plan| {
         let queue = cast.people.contacts[0].queue.clone().unwrap();
         let rules = plan.queues.get_mut(&queue).unwrap();
         rules
             .requires
             .push(Requirement::Pools([Pool::Floor].into()));
-        // The second agent has other work, and helps for two hours.
+        // The second agent works in the back office and helps out for two hours.
         plan.agents.values_mut().nth(1).unwrap().pool = Pool::BackOffice;
         let put = |(hour, pool)| Grouped {
             at_ms: hour * HOUR_MS,
@@ -357,11 +359,11 @@ fn whom_a_supervisor_put_into_another_group_serves_its_customers_again() {
         cast.people.groups = [(2, Some(Pool::Floor)), (4, None)].map(put).to_vec();
     });
     let answer = ask(&heard(&helped, 1), (*helped.plan).clone(), LINKS).unwrap();
-    assert!(answer.was.fairness > 0.55, "alone it is half: {answer:?}");
+    assert!(answer.was.fairness > 0.55, "one agent alone would give 0.5: {answer:?}");
     assert_eq!(answer.again, answer.was);
 }
 
-/// Acts of one stretch of a conversation, each so many seconds after it began.
+/// Builds the actions of one segment from delays in seconds since its start.
 fn acts<const N: usize>(deeds: [(u64, Deed); N]) -> Vec<Act> {
     let acts = deeds.map(|(after_s, deed)| Act {
         after_ms: after_s * 1_000,
@@ -370,7 +372,7 @@ fn acts<const N: usize>(deeds: [(u64, Deed); N]) -> Vec<Act> {
     acts.to_vec()
 }
 
-/// A conversation whose first agent does this.
+/// Returns a script in which the first agent performs these actions.
 fn had(deeds: Vec<Act>) -> Course {
     Course {
         stretches: vec![Vec::new(), deeds],
@@ -378,7 +380,7 @@ fn had(deeds: Vec<Act>) -> Course {
     }
 }
 
-/// A conversation that the first agent who is asked does not take.
+/// Returns a script in which the first offer gets the given response.
 fn answered(says: Says) -> Course {
     let after_ms = 5_000;
     Course {
@@ -388,7 +390,7 @@ fn answered(says: Says) -> Course {
 }
 
 #[test]
-fn declines_lapses_holds_and_transfers_come_again_with_what_followed_from_them() {
+fn declines_missed_offers_holds_and_transfers_are_reproduced() {
     let second = || name::<QueueId>("second");
     let agent = || name("agent-001");
     let courses = [
@@ -424,13 +426,13 @@ fn declines_lapses_holds_and_transfers_come_again_with_what_followed_from_them()
             cast.people.courses = every_third.collect();
         });
         let answer = ask(&heard(&cast, 1), (*cast.plan).clone(), LINKS).unwrap();
-        assert!(answer.was.served > 100, "course {nth}: {:?}", answer.was);
-        assert_eq!(answer.again, answer.was, "course {nth}");
+        assert!(answer.was.served > 100, "script {nth}: {:?}", answer.was);
+        assert_eq!(answer.again, answer.was, "script {nth}");
     }
 }
 
 #[test]
-fn who_stops_at_once_gives_back_again_what_was_offered() {
+fn immediate_not_ready_returns_offers_in_replay() {
     let cast = busy_line(|cast, _| {
         let customers = cast.people.customers.iter_mut();
         customers.for_each(|one| one.accept_ms = 15_000);
@@ -450,10 +452,10 @@ fn who_stops_at_once_gives_back_again_what_was_offered() {
 }
 
 #[test]
-fn who_is_asked_no_more_after_missed_offers_is_seen_to_be_back_again() {
+fn agent_return_after_missed_offers_is_reproduced() {
     let cast = busy_line(|cast, _| {
         let courses = cast.people.customers.iter().map(|one| {
-            // Nobody answers for twenty minutes.
+            // No agent answers offers for twenty minutes.
             let is_missed = (60..80).contains(&(one.at_ms / 60_000));
             let answers = usize::from(is_missed) * 20;
             let missed = Answer {
@@ -479,7 +481,7 @@ fn who_is_asked_no_more_after_missed_offers_is_seen_to_be_back_again() {
 }
 
 #[test]
-fn with_the_usual_timers_the_machine_takes_the_same_conversations_back_again() {
+fn default_timers_reclaim_same_conversations_in_replay() {
     let cast = busy_line(|cast, plan| {
         for queue in plan.queues.values_mut() {
             queue.timers = Timers::default();
@@ -489,7 +491,7 @@ fn with_the_usual_timers_the_machine_takes_the_same_conversations_back_again() {
         }
         let customers = 0..cast.people.customers.len();
         let courses = customers.map(|at| Course {
-            // The first agent of every fifth customer does not write.
+            // For every fifth customer, the first agent never replies.
             stretches: match at % 5 {
                 0 => vec![Vec::new(), acts([(900, Deed::Ends)])],
                 _ => Vec::new(),
@@ -505,7 +507,7 @@ fn with_the_usual_timers_the_machine_takes_the_same_conversations_back_again() {
 }
 
 #[test]
-fn a_plan_that_lets_fewer_agents_serve_is_seen_to_do_worse() {
+fn fewer_eligible_agents_gives_worse_results() {
     let (cast, recorder) = recorded();
     let answer = ask(recorder, poorer(&cast.plan), LINKS).unwrap();
     let (was, changed) = (&answer.was, &answer.changed);
@@ -517,7 +519,7 @@ fn a_plan_that_lets_fewer_agents_serve_is_seen_to_do_worse() {
 }
 
 #[test]
-fn who_is_not_let_in_is_neither_served_nor_gone() {
+fn refused_customers_are_neither_served_nor_abandoned() {
     let (cast, recorder) = recorded();
     let mut closed = (*cast.plan).clone();
     let day = HoursPlan {
@@ -542,7 +544,7 @@ fn who_is_not_let_in_is_neither_served_nor_gone() {
 }
 
 #[test]
-fn another_objective_makes_no_floor_better_than_the_others() {
+fn changed_objective_applies_to_all_runs() {
     let cast = busy_line(|_, _| {});
     let mut changed = (*cast.plan).clone();
     for queue in changed.queues.values_mut() {
@@ -555,20 +557,20 @@ fn another_objective_makes_no_floor_better_than_the_others() {
 }
 
 #[test]
-fn four_in_five_of_five_waits_are_the_first_four() {
+fn p80_of_five_waits_is_fourth() {
     assert_eq!(four_in_five_ms(vec![50, 10, 40, 20, 30]), 40);
     assert_eq!([vec![7], vec![]].map(four_in_five_ms), [7, 0]);
 }
 
 #[test]
-fn a_time_in_which_nobody_came_has_no_answer() {
+fn period_without_customers_is_an_error() {
     let recorder = Recorder::new(0..1);
     let plan = plan(wire::floor::SAMPLE).unwrap();
     assert_eq!(ask(&recorder, plan, LINKS), Err(NoAnswer::Nobody));
 }
 
 #[test]
-fn who_is_served_before_somebody_who_came_earlier_has_overtaken_them() {
+fn counts_customers_overtaken_by_later_arrivals() {
     let served = |ms| (ms, Some(ms));
     let left = |ms| (ms, None);
     assert_eq!(overtaken(&[served(10), served(20), served(30)]), 0);
@@ -581,10 +583,10 @@ fn who_is_served_before_somebody_who_came_earlier_has_overtaken_them() {
 }
 
 #[test]
-fn hours_that_cannot_be_read_are_refused_and_not_taken_for_open() {
+fn invalid_business_hours_are_rejected() {
     let text = wire::floor::SAMPLE.replacen("daily 00:00", "dayly 00:00", 1);
     let Err(NoAnswer::Faulty { faults }) = plan(&text) else {
-        panic!("it was taken");
+        panic!("the invalid configuration was accepted");
     };
     assert!(faults[0].contains("hours.germany.open"), "{faults:?}");
 }

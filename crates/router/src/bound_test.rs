@@ -1,4 +1,4 @@
-//! Claims about customers who may be served at some sites alone.
+//! Tests routing for customers with data residency restrictions.
 
 use domain::cell::Room;
 use domain::cell::command::Intent;
@@ -8,9 +8,10 @@ use domain::plan::{Early, Residency, Widening};
 use super::step::{Act, Came};
 use super::step_test::Floor;
 
-/// Anna is there for ann's queue and sits elsewhere; grace sits where ann may be served, and may serve her after a step.
+/// Anna is eligible for ann's queue but works at a site that may not serve ann. Grace works at an
+/// allowed site and becomes eligible after one overflow step.
 #[test]
-fn nobody_waits_for_a_step_beside_agents_who_may_not_serve_them() {
+fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
     let within = Residency::at([SiteId::new("iad").unwrap()].into());
     let mut plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
     let account = AccountId::new("web-de").unwrap();

@@ -1,6 +1,8 @@
-//! For which waiting work which cell is asked.
-//! Promise: decided from plain facts; the head of the line first; no more claims on a cell than it has idle slots.
-//! Not here: the rule that compares cells (`domain::cell::choice`), what else is due and when (`step`), asking (`run`).
+//! Decides which cell to request a remote agent from for each waiting conversation.
+//!
+//! The functions are pure. Conversations are considered in queue order, and a cell never gets more
+//! requests for idle agents than it has idle slots. `acd::cell_selection` has the rule that
+//! compares cells, `step` schedules the router's other actions, and `run` sends the requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,24 +15,24 @@ use domain::plan::{Residency, Urgency};
 
 use crate::widen::Line;
 
-/// A report that is older says nothing, in milliseconds.
+/// Age after which a cell's load report is ignored, in milliseconds.
 pub(crate) const FRESH_MS: u64 = 5_000;
 
-/// Work that the same agents may serve at the same cost.
+/// A category of work that the same agents can serve at the same cost.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
-    /// Its queue.
+    /// The queue that the work waits in.
     pub queue: QueueId,
-    /// Its channel.
+    /// The channel that the work arrived on.
     pub channel: ChannelId,
-    /// How many steps of the queue's widening hold for it.
+    /// The number of the queue's overflow steps that apply to the work.
     pub widened: u8,
-    /// Where alone it may be served.
+    /// The sites that are allowed to serve the work.
     pub residency: Residency,
 }
 
 impl Kind {
-    /// What a claim is for.
+    /// Returns the category of work that a remote agent request is for.
     pub(crate) fn of(needs: &Needs) -> Self {
         Self {
             queue: needs.queue.clone(),
@@ -41,87 +43,92 @@ impl Kind {
     }
 }
 
-/// A conversation that waits for anybody.
+/// A conversation that is waiting for any eligible agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Work {
     pub(crate) conversation: ConversationId,
     pub(crate) kind: Kind,
-    /// Its class.
+    /// The conversation's priority.
     pub(crate) urgency: Urgency,
-    /// It has waited so long, or is likely to wait so long for this site's agents: no cell is asked at which it costs more
-    /// to be served. In milliseconds.
+    /// The larger of the time already waited and the estimated wait for a local agent, in
+    /// milliseconds. Cells with a higher routing cost are not considered.
     pub(crate) worth_ms: u64,
-    /// How long it has waited, with its boost, in milliseconds.
+    /// The time waited so far, including any boost, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// It waits in the line of another cell: a claim on an idle agent takes it out of there.
+    /// True if the conversation is also queued in another cell. A request for an idle agent removes
+    /// it from that queue.
     pub(crate) in_line: bool,
 }
 
-/// How many claims of each class wait in the line of a queue in another cell.
+/// The number of this cell's requests that are queued remotely, by cell, queue and priority.
 pub(crate) type LinesJoined<'q> = BTreeMap<(CellId, &'q QueueId, Urgency), usize>;
 
-/// What another cell has said of its idle slots.
+/// Another cell's report of its idle slots and queues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// When, on this node's monotonic clock.
+    /// When the report arrived, in milliseconds on this node's monotonic clock.
     pub(crate) at_ms: u64,
     pub(crate) idle: BTreeMap<Kind, u32>,
-    /// What the cheapest of those agents costs, in milliseconds of waiting, where agents differ in that.
+    /// The routing cost of the cheapest idle agent, in milliseconds of waiting. It is only present
+    /// if costs vary by agent.
     pub(crate) costs_ms: BTreeMap<Kind, u64>,
-    /// What it has said of queues beside that, for customers who may be served there.
+    /// The reported state of each queue, by residency restriction.
     pub(crate) lines: BTreeMap<(QueueId, Residency), Line>,
 }
 
 impl Report {
-    /// What it has said of a queue: for customers who may be served anywhere, where it was asked about such.
+    /// Returns the reported state of a queue, preferring the entry for customers without a
+    /// residency restriction.
     pub(crate) fn line(&self, queue: &QueueId) -> Option<Line> {
         let from = (queue.clone(), Residency::default());
         let first = self.lines.range(from..).next();
         first.and_then(|((of, _), line)| (of == queue).then_some(*line))
     }
 
-    /// Whether it still says something.
+    /// Returns true if the report is recent enough to use.
     pub(crate) fn is_fresh(&self, now_ms: u64) -> bool {
         self.at_ms.saturating_add(FRESH_MS) > now_ms
     }
 }
 
-/// A cell that had nobody though it had said so.
+/// Backoff state for a cell that refused requests after reporting idle agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Rest {
-    /// So many times in a row.
+    /// The number of consecutive refusals.
     pub(crate) refused: u32,
-    /// It is left alone until then.
+    /// The monotonic time until which the cell gets no requests, in milliseconds.
     pub(crate) until_ms: u64,
 }
 
-/// What a cell's leader sees.
+/// The inputs for selecting cells in one pass of the router.
 pub(crate) struct Seen<'s> {
-    /// Whose conversations wait.
+    /// The local cell, which owns the waiting conversations.
     pub(crate) own: CellId,
-    /// All other cells that run.
+    /// All other active cells.
     pub(crate) cells: &'s [CellId],
-    /// This node's monotonic clock.
+    /// This node's monotonic time in milliseconds.
     pub(crate) now_ms: u64,
-    /// In the order of service.
+    /// The waiting conversations, in service order.
     pub(crate) waiting: &'s [Work],
-    /// Claims that wait in the lines of other cells.
+    /// The requests that are queued in other cells.
     pub(crate) in_line: LinesJoined<'s>,
-    /// Claims that are asked for, by cell, without those. One agent may be idle for several kinds: every claim may take the slot of any.
+    /// The number of pending requests for idle agents, by cell. They are not split by category,
+    /// because one agent may be idle for several categories and any request may take that slot.
     pub(crate) asked: BTreeMap<CellId, u32>,
     pub(crate) reports: &'s BTreeMap<CellId, Report>,
-    /// Cells that have refused a kind of work.
+    /// Backoff state for each cell and category of work that the cell has refused.
     pub(crate) resting: &'s BTreeMap<(CellId, Kind), Rest>,
-    /// What it costs to be served by a cell, in milliseconds of waiting.
+    /// Returns the routing cost of serving a queue from a cell, in milliseconds of waiting.
     pub(crate) cost_ms: &'s dyn Fn(&QueueId, CellId) -> u64,
-    /// The site at which a cell is at home.
+    /// Returns a cell's home site.
     pub(crate) site_of: &'s dyn Fn(CellId) -> Option<SiteId>,
-    /// What was found so far of each cell, for each kind of work: long lines are of few kinds.
+    /// Cached load samples of all cells for each category of work. Even long queues have few
+    /// categories.
     pub(crate) told: BTreeMap<&'s Kind, Vec<Sight>>,
 }
 
 impl<'s> Seen<'s> {
-    /// What is wanted for a conversation.
+    /// Builds the agent query for a conversation.
     fn wish(&self, work: &Work, in_line: bool) -> Wish {
         Wish {
             own: self.own,
@@ -132,7 +139,7 @@ impl<'s> Seen<'s> {
         }
     }
 
-    /// What is known of each cell that could be asked for it.
+    /// Returns a load sample for each candidate cell, adjusted for this cell's pending requests.
     fn sights(&mut self, work: &'s Work) -> Vec<Sight> {
         if !self.told.contains_key(&work.kind) {
             let cells = self.cells.iter();
@@ -143,7 +150,7 @@ impl<'s> Seen<'s> {
         let told = self.told.get(&work.kind).into_iter().flatten();
         let sights = told.map(|told| {
             let asked = self.asked.get(&told.cell).copied().unwrap_or(0);
-            // Those of lower classes give way.
+            // Requests with a lower priority give way, so they are not counted.
             let standing = || {
                 let until = |urgency| (told.cell, queue, urgency);
                 let classes = until(Urgency::Emergency)..=until(work.urgency);
@@ -162,7 +169,8 @@ impl<'s> Seen<'s> {
         sights.collect()
     }
 
-    /// What is known of a cell for one kind of work, before claims are taken off.
+    /// Returns a cell's load sample for one category of work, before pending requests are
+    /// subtracted.
     fn sight(&self, cell: CellId, kind: &Kind) -> Sight {
         let report = self.reports.get(&cell);
         let report = report.filter(|report| report.is_fresh(self.now_ms));
@@ -175,7 +183,7 @@ impl<'s> Seen<'s> {
                 .get(&(kind.queue.clone(), kind.residency.clone()))
         });
         let served = line.filter(|line| line.served_from.is_some_and(|from| from <= kind.widened));
-        // A cell may have agents of other sites than its own: what it says of them counts.
+        // A cell may have agents at sites other than its home site, so its report takes precedence.
         let has_somebody = idle.unwrap_or(0) > 0 || served.is_some();
         let is_outside = || {
             let home = (self.site_of)(cell);
@@ -206,10 +214,12 @@ fn start(work: &Work, agent_cell: CellId, choice: Choice) -> StartClaim {
     }
 }
 
-/// The claims to start on idle slots, each with what it goes by.
+/// Returns the requests to create for idle remote agents, each with the data that the selection was
+/// based on.
 pub(crate) fn claims(seen: &mut Seen<'_>) -> Vec<StartClaim> {
     let mut found = Vec::new();
-    // Kinds for which nobody is left: long lines are mostly of these.
+    // Categories for which no idle agent is left. Most conversations in a long queue are skipped
+    // this way.
     let mut dry = BTreeSet::new();
     for work in seen.waiting {
         if dry.contains(&work.kind) {
@@ -221,7 +231,8 @@ pub(crate) fn claims(seen: &mut Seen<'_>) -> Vec<StartClaim> {
             found.push(start(work, cell, wish.choice(sights)));
             continue;
         }
-        // What is too dear for one may be worth it for the next, who has waited longer.
+        // A cell that is too expensive for this conversation may be acceptable for a later one with
+        // a longer wait.
         let mut against = sights.iter().map(|sight| wish.against(sight));
         if against.all(|why| why != Some(Against::TooDear)) {
             dry.insert(&work.kind);
@@ -230,12 +241,16 @@ pub(crate) fn claims(seen: &mut Seen<'_>) -> Vec<StartClaim> {
     found
 }
 
-/// The claims that are to wait in the line of another cell, where nobody is idle anywhere: there the first has waited less, by
-/// more than it costs to be served elsewhere. With them the agents of all cells serve whoever has waited longest.
+/// Returns the requests to queue in other cells when no agent is idle anywhere.
+///
+/// A conversation is queued in a cell if it has waited longer than the head of that cell's queue by
+/// more than the routing cost. As a result, agents in all cells serve the longest-waiting customers
+/// first.
 pub(crate) fn claims_in_line(seen: &mut Seen<'_>, started: &[StartClaim]) -> Vec<StartClaim> {
     let mut found = Vec::new();
-    // Kinds of each class for which no cell is sooner: whoever comes after has waited no longer. Only for an emergency the wait
-    // that lies ahead counts, and that is longer further back.
+    // Priorities and categories for which no cell is faster. Later conversations have waited no
+    // longer, so they can be skipped. Emergencies are the exception: they use the estimated
+    // remaining wait, which grows with queue position.
     let mut dry = BTreeSet::new();
     let is_started = |work: &Work| {
         let mut started = started.iter();

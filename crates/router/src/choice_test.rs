@@ -1,4 +1,4 @@
-//! Claims about the choice between cells.
+//! Tests for selecting the cell to request a remote agent from.
 
 use std::cmp::Reverse;
 
@@ -41,7 +41,7 @@ fn report(at_ms: u64, idle: &[(&str, u32)]) -> Report {
 
 static NOTHING_RESTS: BTreeMap<(CellId, Kind), Rest> = BTreeMap::new();
 
-/// Nothing is asked for, and no cell costs more than another.
+/// Returns a context with no pending requests and no routing costs.
 fn sight<'s>(waiting: &'s [Work], reports: &'s BTreeMap<CellId, Report>) -> Seen<'s> {
     Seen {
         own: CellId(1),
@@ -59,11 +59,11 @@ fn sight<'s>(waiting: &'s [Work], reports: &'s BTreeMap<CellId, Report>) -> Seen
 }
 
 fn numbers(start: &StartClaim) -> (u64, u32) {
-    let choice = start.choice.as_ref().expect("it says why");
+    let choice = start.choice.as_ref().expect("the request records its selection");
     assert_eq!(
         choice.chosen(),
         Some(start.agent_cell),
-        "by what it carries"
+        "the recorded selection reproduces the choice"
     );
     (start.conversation.index.0, start.agent_cell.0)
 }
@@ -73,7 +73,7 @@ fn found(mut seen: Seen<'_>) -> Vec<(u64, u32)> {
 }
 
 #[test]
-fn the_head_of_the_line_goes_to_the_cell_with_most_idle_slots_and_no_cell_is_asked_for_more_than_it_has()
+fn queue_head_goes_to_cell_with_most_idle_slots_without_overbooking()
  {
     let waiting = [
         work(1, "sales"),
@@ -97,12 +97,12 @@ fn the_head_of_the_line_goes_to_the_cell_with_most_idle_slots_and_no_cell_is_ask
     assert_eq!(
         found(seen(asked)),
         [(1, 2)],
-        "what is asked for already counts"
+        "pending requests count against idle slots"
     );
 }
 
 #[test]
-fn what_the_agents_of_a_cell_cost_counts_by_its_own_word() {
+fn reported_agent_cost_overrides_default_cost() {
     let waiting = [work(1, "sales")];
     let mut dear = report(10_000, &[("sales", 9)]);
     dear.costs_ms.insert(kind("sales"), 25_000);
@@ -118,7 +118,7 @@ fn what_the_agents_of_a_cell_cost_counts_by_its_own_word() {
 }
 
 #[test]
-fn the_cheapest_cell_is_asked_first_and_none_that_costs_more_than_the_wait_is_worth() {
+fn cheapest_cell_within_cost_budget_is_chosen() {
     let patient = |index, worth_ms| Work {
         worth_ms,
         ..work(index, "sales")
@@ -135,7 +135,8 @@ fn the_cheapest_cell_is_asked_first_and_none_that_costs_more_than_the_wait_is_wo
     assert_eq!(found(seen), [(1, 2), (2, 3)]);
 }
 
-/// Nobody is idle, and the first in the line for sales has waited so long.
+/// Returns a report with no idle agents, in which the head of the sales queue has waited
+/// `waited_ms`.
 fn line(waited_ms: u64, served_from: Option<u8>) -> Report {
     let line = Line {
         waiting: 9,
@@ -150,7 +151,7 @@ fn line(waited_ms: u64, served_from: Option<u8>) -> Report {
 }
 
 #[test]
-fn who_has_waited_longer_than_anybody_elsewhere_waits_there() {
+fn longest_waiting_conversations_are_queued_remotely() {
     let since = |index, waited_ms| Work {
         waited_ms,
         ..work(index, "sales")
@@ -168,11 +169,12 @@ fn who_has_waited_longer_than_anybody_elsewhere_waits_there() {
     assert_eq!(claims(&mut seen), []);
     let found = claims_in_line(&mut seen, &[]);
     let found: Vec<_> = found.iter().map(numbers).collect();
-    // The third has waited 10 s longer than the first in the west: 9 s are the least, and one stands there already.
+    // The third conversation has waited 10 s longer than the head of cell 2's queue. The minimum is
+    // 9 s, and one request is already queued there.
     assert_eq!(found, [(1, 2), (2, 3), (3, 2)]);
 }
 
-/// Each conversation beside every cell, whatever became of those before it.
+/// Reference implementation that compares every conversation with every cell, without skipping any.
 fn in_line_one_by_one(seen: &mut Seen<'_>) -> Vec<(u64, u32)> {
     let mut found = Vec::new();
     for work in seen.waiting {
@@ -187,7 +189,7 @@ fn in_line_one_by_one(seen: &mut Seen<'_>) -> Vec<(u64, u32)> {
 }
 
 #[test]
-fn who_is_not_compared_because_one_before_found_no_line_would_have_found_none() {
+fn skipping_exhausted_categories_matches_exhaustive_search() {
     let urgencies = [Urgency::Emergency, Urgency::Normal, Urgency::Background];
     for round in 0..200_u64 {
         let drawn = |nth: u64, bound: u64| (round * 7_919 + nth * 104_729) % 1_009 % bound;
@@ -213,7 +215,7 @@ fn who_is_not_compared_because_one_before_found_no_line_would_have_found_none() 
 }
 
 #[test]
-fn an_emergency_stands_where_four_others_wait() {
+fn emergency_is_queued_despite_four_lower_priority_requests() {
     let mut waiting = [work(1, "sales")];
     waiting[0].urgency = Urgency::Emergency;
     let reports = BTreeMap::from([(CellId(2), line(60_000, Some(0)))]);
@@ -227,7 +229,7 @@ fn an_emergency_stands_where_four_others_wait() {
 }
 
 #[test]
-fn one_agent_who_is_idle_for_two_kinds_is_claimed_once() {
+fn agent_idle_for_two_categories_is_requested_once() {
     let waiting = [work(1, "sales"), work(2, "billing")];
     let reports = BTreeMap::from([(CellId(2), report(10_000, &[("sales", 1), ("billing", 1)]))]);
     let seen = sight(&waiting, &reports);
@@ -235,7 +237,7 @@ fn one_agent_who_is_idle_for_two_kinds_is_claimed_once() {
 }
 
 #[test]
-fn old_reports_other_kinds_and_cells_that_rest_say_nothing() {
+fn stale_reports_other_categories_and_backed_off_cells_are_ignored() {
     let waiting = [work(1, "sales"), work(2, "billing")];
     let reports = BTreeMap::from([
         (CellId(2), report(1_000, &[("sales", 9), ("billing", 9)])),

@@ -1,7 +1,8 @@
-//! What a cell and others have in common, compared again and again; and who does not answer.
-//! Promise: run where the cell is served from; a cell is called silent only after several questions of this leader, and for as
-//! long as cell time says.
-//! Not here: what follows (`domain::cell::across`).
+//! Periodically reconciles shared work with other cells and detects unreachable cells.
+//!
+//! This runs only on the serving leader. A cell counts as unreachable only after several failed
+//! requests from the current leader, and the duration is measured in cell time. `acd::cross_cell`
+//! decides the consequences.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,28 +17,34 @@ use tokio::time::sleep;
 
 use crate::run::RouterParts;
 
-/// How often each cell with which this one shares work is asked: as often as an agent's client is heard.
+/// Interval between requests to each cell that shares work with this one. It matches the agent
+/// heartbeat interval.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// Questions without an answer, one after the other, after which a cell is silent: an election takes less.
+/// Number of consecutive failed requests after which a cell is unreachable. A leader election takes
+/// less time than that.
 const UNANSWERED_MIN: u32 = 3;
 
-/// When other cells were heard, in the leader's memory, as agents are.
+/// Tracks when other cells last responded. Like agent heartbeats, this is kept only in the leader's
+/// memory.
 #[derive(Debug, Default)]
 struct Hearing {
     cells: BTreeMap<CellId, Heard>,
-    /// The last round: whoever has shared nothing until then was not asked.
+    /// The time of the last round. A cell that shared no work until then was not queried, so its
+    /// silence starts no earlier.
     looked_at: CellTime,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Heard {
-    /// The last answer. Without one the last start of a leader counts, who gave everybody the full time.
+    /// The time of the last response. Without one, silence is measured from the last leader start,
+    /// which gives every cell the full timeout.
     at: CellTime,
     unanswered: u32,
 }
 
 impl Hearing {
-    /// Notes whether a cell has answered; since when it is silent, if it is.
+    /// Records whether a cell responded. If it is now unreachable, returns the time since which it
+    /// has been silent.
     fn note(&mut self, cell: CellId, answered: bool, now: CellTime) -> Option<CellTime> {
         let first = Heard {
             at: self.looked_at,
@@ -57,7 +64,7 @@ impl Hearing {
 }
 
 impl RouterParts {
-    /// Compares, and logs what follows, until `stop`.
+    /// Reconciles with other cells and proposes the resulting commands, until `stop` is canceled.
     pub(crate) async fn compare(&self) {
         let mut hearing = Hearing::default();
         loop {
@@ -109,7 +116,7 @@ impl RouterParts {
                     cell = ours,
                     other,
                     entries,
-                    "another cell does not know of shared work, or does not answer: it is given up here"
+                    "abandoning shared work because another cell has no record of it or is unreachable"
                 );
             }
             self.log_all(due).await;
@@ -117,7 +124,8 @@ impl RouterParts {
         hearing.looked_at = looked_at;
     }
 
-    /// What another cell does not know of what both have in common; `None` where its leader has not answered.
+    /// Returns the shared work that another cell has no record of, or `None` if its leader did not
+    /// respond.
     async fn status(&self, cell: CellId, common: InCommon) -> Option<Unknown> {
         let agents = common
             .claims
@@ -149,7 +157,7 @@ mod tests {
     const WEST: CellId = CellId(2);
 
     #[test]
-    fn a_cell_is_silent_after_several_questions_and_since_its_last_answer() {
+    fn cell_is_unreachable_since_last_response_after_several_failures() {
         let mut hearing = Hearing::default();
         let mut note = |answered, s: u64| hearing.note(WEST, answered, CellTime(s * 1_000));
         assert_eq!(note(true, 100), None);
@@ -157,14 +165,14 @@ mod tests {
         assert_eq!(note(false, 110), None);
         assert_eq!(note(false, 115), Some(CellTime(100_000)));
         assert_eq!(note(true, 120), None);
-        assert_eq!(note(false, 125), None, "an answer ends the silence");
+        assert_eq!(note(false, 125), None, "a response resets the failure count");
     }
 
     #[test]
-    fn a_new_leader_asks_several_times_before_it_calls_a_cell_silent() {
+    fn new_leader_needs_several_failures_to_mark_cell_unreachable() {
         let mut hearing = Hearing::default();
         let mut note = |s: u64| hearing.note(WEST, false, CellTime(s * 1_000));
         assert_eq!((note(5), note(10)), (None, None));
-        assert_eq!(note(15), Some(CellTime(0)), "the leader's start counts");
+        assert_eq!(note(15), Some(CellTime(0)), "silence is measured from the leader's start");
     }
 }

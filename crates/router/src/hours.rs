@@ -1,6 +1,7 @@
-//! The hours of a floor plan, read by the time zone database: opening hours and shifts.
-//! Promise: hours without a fault can be read by every node whose database knows their zone.
-//! Not here: what follows from them (`shifts`, `api`), their form (`schedule`).
+//! Parses the business hours and shifts of a routing configuration with the time zone database.
+//!
+//! Hours that pass validation can be parsed by every node whose database has their time zone. The
+//! `schedule` crate defines the format, and `shifts` and `api` apply the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use domain::ids::{AgentId, HoursId};
 use domain::plan::{FloorPlan, HoursPlan};
 use schedule::{Hours, Roster, Zone};
 
-/// Every time zone that there is not, and all hours that cannot be read.
+/// Returns a validation error for each unknown time zone and each schedule that cannot be parsed.
 pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let fault = |path, said| PlanFault {
         path,
@@ -29,10 +30,10 @@ pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     sites.chain(hours).collect()
 }
 
-/// Reads hours of a floor plan.
+/// Parses one schedule of a routing configuration.
 ///
 /// # Errors
-/// The key that is at fault, and how.
+/// Returns the invalid key and a description of the problem.
 pub fn read_hours(plan: &HoursPlan) -> Result<Hours, (&'static str, String)> {
     let zone = Zone::named(&plan.time_zone);
     let zone = zone.map_err(|unknown| ("time_zone", unknown.to_string()))?;
@@ -40,20 +41,21 @@ pub fn read_hours(plan: &HoursPlan) -> Result<Hours, (&'static str, String)> {
     hours.map_err(|wrong| ("open", wrong.to_string()))
 }
 
-/// All hours of a floor plan by their names. Those that this node's time zone database cannot read are left out: their
-/// queues are open, and their shifts bind nobody.
+/// Parses all schedules of a routing configuration, by name. Schedules that this node cannot parse
+/// with its time zone database are omitted, so their queues stay open and their shifts are not
+/// enforced.
 pub fn all_hours(plan: &FloorPlan) -> BTreeMap<HoursId, Arc<Hours>> {
     let read = plan.hours.iter().filter_map(|(name, hours)| {
         let read = read_hours(hours);
         if let Err((_, wrong)) = &read {
-            tracing::warn!(%name, wrong, "hours cannot be read: their queues are open, their shifts bind nobody");
+            tracing::warn!(%name, wrong, "failed to parse hours: their queues stay open and their shifts are not enforced");
         }
         Some((name.clone(), Arc::new(read.ok()?)))
     });
     read.collect()
 }
 
-/// Who works when.
+/// Builds the roster that maps each agent to their shift schedule.
 pub fn roster(plan: &FloorPlan) -> Roster<AgentId> {
     let hours = all_hours(plan);
     let mut roster = Roster::new();
@@ -61,7 +63,7 @@ pub fn roster(plan: &FloorPlan) -> Roster<AgentId> {
         let shift = profile.shift.as_ref().and_then(|name| hours.get(name));
         let added = shift.map(|hours| roster.add(agent.clone(), hours.clone()));
         if let Some(Err(full)) = added {
-            tracing::warn!(%agent, %full, "a shift binds nobody");
+            tracing::warn!(%agent, %full, "failed to add a shift to the roster, so it is not enforced");
         }
     }
     roster

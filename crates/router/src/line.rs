@@ -1,11 +1,14 @@
-//! How fast a queue's line moves, read from the cell's state.
-//! Promise: made of what happened within the last half to whole hour; where less is known, of all that has ever happened. Of
-//! those who are told in which time four in five are served, four in five are.
-//! Not here: the estimate itself (`wait`), whom it is told (`api`).
+//! Estimates a queue's service and abandonment rates from the cell's state, for estimated wait
+//! times (EWT).
 //!
-//! No formula knows how soon other cells help, how long agents take to accept or that the lunch hour begins. So what came of
-//! each quote moves the next ones: up by four steps where it was missed, down by one where it was kept, which is at rest when
-//! four in five are kept (H. Robbins, S. Monro: "A Stochastic Approximation Method", 1951; I. Gibbs, E. Candes: "Adaptive
+//! The rates cover the last 30 to 60 minutes, or the whole history if there is less recent data.
+//! The estimate is calibrated so that 80% of customers are served within the quoted 80th
+//! percentile. `ewt` has the queueing model, and `api` reports the estimates to customers.
+//!
+//! The model cannot predict how soon other cells will help, how long agents take to accept, or when
+//! lunch starts. The outcome of each prediction therefore adjusts the next ones: up by four steps
+//! if it was exceeded, and down by one if it was met. This converges when four in five are met (H.
+//! Robbins, S. Monro: "A Stochastic Approximation Method", 1951; I. Gibbs, E. Candes: "Adaptive
 //! Conformal Inference Under Distribution Shift", 2021).
 
 use domain::cell::State;
@@ -13,31 +16,33 @@ use domain::ids::{CellTime, QueueId};
 
 use crate::wait::{Pace, Seen};
 
-/// The estimate is made of what happened since then, or since twice as long.
+/// Interval between samples of the queue's totals, in milliseconds. The estimate covers between one
+/// and two intervals.
 const RECENT_MS: u64 = 30 * 60 * 1_000;
 
-/// By how much, in logarithms, a quote that was kept makes the next ones shorter.
+/// Amount by which a met prediction lowers the logarithm of the correction factor.
 const STEP: f64 = 0.01;
-/// No quote is changed by more than this factor, in logarithms: sixteen.
+/// Bound on the logarithm of the correction factor, which corresponds to a factor of about 16.
 const LEARNT_MAX: f64 = 2.8;
 
-/// What is remembered of one queue.
+/// The sampled totals and calibration state for one queue's estimated wait time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Recent {
-    /// Two earlier readings.
+    /// The two most recent samples of the queue's totals, oldest first.
     readings: [Option<(CellTime, Seen)>; 2],
-    /// The logarithm of how much longer it takes than the estimate says.
+    /// The natural logarithm of the correction factor: the ratio of actual to modeled wait.
     learnt: f64,
 }
 
 impl Recent {
-    /// Somebody's wait has ended, within the time in which four in five were to be served or later.
+    /// Updates the calibration after a customer's wait has ended. `met` is true if the wait was
+    /// within the predicted 80th percentile.
     pub fn learn(&mut self, kept: bool) {
         let step = if kept { -STEP } else { 4.0 * STEP };
         self.learnt = (self.learnt + step).clamp(-LEARNT_MAX, LEARNT_MAX);
     }
 
-    /// How fast the line moves; `None` where nobody is there to serve it.
+    /// Returns the queue's calibrated rates, or `None` if the queue is paused or unstaffed.
     pub fn pace(&mut self, state: &State, now: CellTime, queue: &QueueId) -> Option<Pace> {
         let mut seen = self.since(now, seen(state, queue));
         let slots = slots(state, queue)?;
@@ -46,7 +51,8 @@ impl Recent {
         Some(Pace::new(slots, seen).slower(self.learnt.exp()))
     }
 
-    /// What has happened of late.
+    /// Returns the growth of the totals over the recent window, and takes a new sample if one is
+    /// due.
     fn since(&mut self, now: CellTime, seen: Seen) -> Seen {
         let [older, newer] = self.readings;
         if newer.is_none_or(|(at, _)| now.since_ms(at) >= RECENT_MS) {
@@ -56,7 +62,8 @@ impl Recent {
     }
 }
 
-/// Whether a quote was kept whose customer's wait has ended. Who left within the time told says nothing of it.
+/// Returns whether a prediction was met once the customer's wait has ended. Returns `None` if the
+/// customer abandoned before the predicted time, because the outcome is then unknown.
 pub fn kept(in_time: bool, is_served: bool) -> Option<bool> {
     (!in_time || is_served).then_some(in_time)
 }
@@ -64,7 +71,7 @@ pub fn kept(in_time: bool, is_served: bool) -> Option<bool> {
 fn seen(state: &State, queue: &QueueId) -> Seen {
     let totals = state.totals(queue);
     Seen {
-        // Whatever gave an agent's place back.
+        // Counts everything that released an agent's capacity.
         handled: totals.worked_on(),
         handle_ms: totals.handle_ms,
         abandoned: totals.abandoned,
@@ -72,7 +79,8 @@ fn seen(state: &State, queue: &QueueId) -> Seen {
     }
 }
 
-/// Conversations of the queue that agents work on, wherever they are; none while it is not served.
+/// Returns the number of the queue's conversations that agents in any cell are handling, or `None`
+/// if the queue is paused or unstaffed.
 fn slots(state: &State, queue: &QueueId) -> Option<u64> {
     let gauges = state.gauges(queue);
     let slots = gauges.map(|(_, site)| site.offered + site.active + site.wrap_up);
@@ -86,9 +94,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_come_to_rest_where_four_in_five_are_kept() {
+    fn calibration_converges_to_80_percent_met() {
         let mut recent = Recent::default();
-        // Waits are spread evenly up to 100 s, and the formula says 20 s.
+        // Waits are uniform between 0 and 100 s, and the model predicts 20 s.
         let mut kept = 0;
         for nth in 0..5_000_u32 {
             let waited_s = f64::from(nth * 37 % 100);

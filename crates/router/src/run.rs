@@ -1,6 +1,7 @@
-//! The loop of a cell's router: carries out what `step` decides.
-//! Promise: runs where the cell is served from; every act ends, if only by its time.
-//! Not here: what is said and when (`step`), which cell is asked (`choice`).
+//! The router's event loop, which performs the actions that `step` decides on.
+//!
+//! It is only active on the serving leader, and every action completes or times out. `step` decides
+//! what to send and when, and `cell_selection` picks the target cell.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,58 +30,58 @@ use crate::step::{Act, At, Came, Facts, LOOK_MS, Router};
 use crate::wait::Pace;
 use crate::waiting::Errands;
 
-/// One message to another cell, with its answer.
+/// Timeout for a request to another cell, in milliseconds.
 const CALL_MS: u64 = 2_000;
-/// Kinds of work that one question for idle slots names.
+/// Maximum number of work categories in one request for idle slots.
 pub const KINDS_MAX: usize = 256;
-/// How often it is looked whether something is due in the place of a cell that is gone for good.
+/// Interval between checks for commands to propose on behalf of abandoned cells.
 const STAND_IN_EVERY: Duration = Duration::from_secs(1);
-/// Entries in the place of such a cell, or of one that is silent, that are under way.
+/// Maximum number of in-flight proposals on behalf of an abandoned or unreachable cell.
 const STAND_IN_AT_ONCE: usize = 64;
 
-/// The cells beside one.
+/// Provides a router with information about the other cells in the cluster.
 pub trait Neighbours: Send + Sync + 'static {
-    /// All other cells that run, in order.
+    /// Returns all other active cells, in order.
     fn cells(&self) -> Vec<CellId>;
-    /// The other cell that answers for an agent; `None` for one of this cell.
+    /// Returns the cell that manages an agent, or `None` if the agent belongs to this cell.
     fn cell_of(&self, agent: &AgentId) -> Option<CellId>;
-    /// Cells that are gone for good.
+    /// Returns the cells that were permanently abandoned.
     fn given_up(&self) -> Vec<CellId>;
-    /// The site at which a cell is at home.
+    /// Returns a cell's home site.
     fn site_of(&self, cell: CellId) -> Option<SiteId>;
-    /// Whether the cell's own site is not well, or is being emptied.
+    /// Returns true if this cell's site is unhealthy or draining.
     fn site_ails(&self) -> bool;
 }
 
-/// What customers of a cell are told of their waits.
+/// Provides the queue rates behind the wait estimates that a cell reports to customers.
 pub trait Waits: Send + Sync + 'static {
-    /// How fast a queue's line moves; `None` where nobody is there to serve it.
+    /// Returns a queue's service and abandonment rates, or `None` if no agent is serving it.
     fn pace(&self, state: &State, now: CellTime, queue: &QueueId) -> Option<Pace>;
 }
 
-/// What a router needs.
+/// The dependencies of a router.
 pub struct RouterParts {
-    /// The cell whose conversations wait.
+    /// The ID of the cell whose waiting conversations are routed.
     pub cell: CellId,
-    /// The node's outside.
+    /// The node's platform services, such as executors and randomness.
     pub env: Env,
-    /// The wall clock by which shifts begin and end.
+    /// The wall clock that determines when shifts start and end.
     pub calendar: Arc<dyn WallClock>,
-    /// The cell.
+    /// The handle to the local cell.
     pub handle: CellHandle,
-    /// The way to the leaders of other cells.
+    /// The client for sending requests to the leaders of other cells.
     pub door: Arc<dyn Door>,
-    /// Which there are.
+    /// Information about the other cells.
     pub neighbours: Arc<dyn Neighbours>,
-    /// How long its lines are.
+    /// The source of wait estimates for the cell's queues.
     pub waits: Arc<dyn Waits>,
-    /// Ends the task.
+    /// Cancels the router's task.
     pub stop: Stop,
 }
 
 type UnderWay = BoxFuture<'static, (Act, Came)>;
 
-/// Starts a cell's router; the task ends when `stop` says so.
+/// Starts a cell's router. The returned task runs until `stop` is canceled.
 pub fn start(parts: RouterParts) -> Task<()> {
     let lane = parts.env.edge.clone();
     let parts = Arc::new(parts);
@@ -136,7 +137,7 @@ impl Running {
         }
     }
 
-    /// Begins everything that is due. Nothing is begun where the cell is not served from.
+    /// Starts all actions that are due. Does nothing unless this node is serving the cell.
     fn look(&mut self) {
         let parts = &self.parts;
         if !parts.handle.serves() {
@@ -145,7 +146,7 @@ impl Running {
         let now_ms = self.now_ms();
         let cells = parts.neighbours.cells();
         let view = parts.handle.view();
-        // What comes after this entry is seen by the next look.
+        // Entries applied after this index are picked up by the next poll.
         let applied = view.with(|cell, _| cell.applied());
         let due = self.errands.after(applied, || parts.handle.due_across());
         let acts = view.with(|cell, _| {
@@ -179,7 +180,7 @@ impl Running {
 }
 
 impl RouterParts {
-    /// Logs what cells that are gone for good can no longer say, until `stop`.
+    /// Proposes the commands that abandoned cells can no longer send, until `stop` is canceled.
     async fn stand_in(&self) {
         loop {
             tokio::select! {
@@ -198,7 +199,8 @@ impl RouterParts {
         }
     }
 
-    /// Logs what is due because another cell does not say it. What is refused now is due again with the next look.
+    /// Proposes commands on behalf of another cell that cannot send them. A command that is refused
+    /// becomes due again in the next round.
     pub(crate) async fn log_all(&self, due: Vec<Command>) {
         let logged = stream::iter(due)
             .for_each_concurrent(STAND_IN_AT_ONCE, |command| self.log(command).map(drop));
@@ -231,7 +233,7 @@ impl RouterParts {
         }
     }
 
-    /// Asks about all kinds, by as many questions as that takes.
+    /// Queries a cell's load for all categories, splitting them into as many requests as necessary.
     async fn ask_idle(&self, cell: CellId, kinds: &[Kind]) -> Came {
         let questions = kinds.chunks(KINDS_MAX);
         let answers = join_all(questions.map(|kinds| self.rooms(cell, kinds))).await;
@@ -255,7 +257,8 @@ impl RouterParts {
         }
     }
 
-    /// Nothing is logged while nothing changes for what is on hold.
+    /// Queries the presence of remote agents with work on hold, and proposes only the changes that
+    /// affect that work.
     async fn ask_agents(&self, cell: CellId, asked: &[AskAgent]) -> Came {
         let agents = asked.iter().map(|asked| AskedAgent {
             agent: asked.agent.to_string(),
@@ -271,7 +274,7 @@ impl RouterParts {
         let mut told: Vec<AgentAway> = told.filter_map(|told| agent_away(told).ok()).collect();
         let view = self.handle.view();
         view.with(|cell, _| told.retain(|told| cell.state().away_matters(told)));
-        // What is not logged now is asked about again.
+        // If a proposal fails, the agent is queried again later.
         let logged = told
             .into_iter()
             .map(|told| self.log(Command::AgentAway(told)));
@@ -279,7 +282,8 @@ impl RouterParts {
         Came::Done
     }
 
-    /// `None` where nobody has answered in words that can be read, or the answer is not logged.
+    /// Requests a reservation from the agent's cell and commits the response. Returns `None` if
+    /// there was no valid response or the commit failed.
     async fn reserve(&self, asked: &Reserve) -> Option<Came> {
         let offer = asked.offer;
         let request = Request::Reserve(reserve_to_wire(asked));
@@ -298,7 +302,7 @@ impl RouterParts {
         logged.ok().map(|_| Came::Claimed(answer))
     }
 
-    /// Asks the leader of another cell; `None` when it has refused or not answered.
+    /// Sends a request to another cell's leader. Returns `None` on a refusal or timeout.
     pub(crate) async fn ask(&self, cell: CellId, request: Request) -> Option<Response> {
         let call = ForwardCall {
             group: cell.0,
@@ -315,7 +319,7 @@ impl RouterParts {
                     cell = self.cell.0,
                     asked = cell.0,
                     reason,
-                    "another cell refused"
+                    "another cell refused a request"
                 );
                 None
             }
@@ -330,7 +334,7 @@ impl RouterParts {
     }
 }
 
-/// What another cell has told of one kind of work.
+/// Converts another cell's load for one category of work from its wire format.
 fn room(told: &pb::raft::v1::Room) -> Room {
     Room {
         idle: told.idle,

@@ -1,6 +1,8 @@
-//! Where agents' shifts stand, by the clock of most nodes and the time zone database.
-//! Promise: nobody is offered what would hardly end within the shift; hours are read once for each floor plan.
-//! Not here: what follows for an agent (`domain`), reading the hours (`hours`).
+//! Derives each agent's shift state from the cluster's majority wall clock and the time zone
+//! database.
+//!
+//! An agent is not offered work that is unlikely to finish within their shift. Schedules are parsed
+//! once per routing configuration version by `hours`, and `acd` applies the resulting changes.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -15,28 +17,30 @@ use schedule::{Duty, Roster};
 use crate::hours::roster;
 use crate::step::Facts;
 
-/// Shifts are looked at this often, in milliseconds.
+/// Interval between shift checks, in milliseconds.
 const LOOK_MS: u64 = 1_000;
-/// Changes of one look.
+/// Maximum number of shift changes proposed per check.
 const CHANGES_MAX: usize = 64;
-/// An agent keeps the present work for so long after the end of the shift, in milliseconds.
+/// Time for which an agent keeps their current work after the shift ends, in milliseconds.
 const GRACE_MS: u64 = 10 * 60 * 1_000;
-/// How long work takes of which the cell has seen too little, in milliseconds.
+/// Handle time assumed for a queue with too little history, in milliseconds.
 const USUAL_WORK_MS: u64 = 5 * 60 * 1_000;
-/// Work that takes longer on average does not keep its agents from new work for longer than this, in milliseconds.
+/// Cap on the expected handle time, in milliseconds. An agent never stops receiving work earlier
+/// than this before the shift ends.
 const WORK_MS_MAX: u64 = 60 * 60 * 1_000;
 
-/// The roster of one floor plan.
+/// Tracks agent shifts against the roster of the active routing configuration.
 #[derive(Debug, Default)]
 pub(crate) struct Shifts {
     rests_until_ms: u64,
-    /// Since when agents take nothing more who are off all of a sudden, as by another floor plan.
+    /// The start of the grace period for agents whose shift ended abruptly, for example after a
+    /// configuration change.
     surprised: BTreeMap<AgentId, u64>,
     roster: Option<(PlanVersion, Roster<AgentId>)>,
 }
 
 impl Shifts {
-    /// What is to be logged now, of agents for whom this cell answers.
+    /// Returns the shift changes to propose for the agents that this cell manages.
     pub(crate) fn look(&mut self, facts: &Facts<'_>) -> Vec<SetShift> {
         let (state, now_ms, wall_ms) = (facts.state, facts.now_ms, facts.wall_ms);
         let Some(plan) = state.plan().filter(|_| now_ms >= self.rests_until_ms) else {
@@ -85,13 +89,14 @@ impl Shifts {
     }
 }
 
-/// Whether a shift binds an agent, or has until now: who has none and is on needs no look at the plan. A record has the shift of
-/// the plan in force.
+/// Returns true if an agent has a shift schedule or is still restricted by a former one. Other
+/// agents need no check. The agent's record reflects the active routing configuration.
 fn is_bound(agent: &Agent) -> bool {
     agent.profile.shift.is_some() || agent.shift != Shift::On || !agent.too_long.is_empty()
 }
 
-/// Work is never taken from an agent all of a sudden: who was on shift a moment ago has the time that follows a shift's end.
+/// Returns the state of an agent who is off shift. An agent who was on shift until just now gets
+/// the usual grace period, so that work is never taken away abruptly.
 fn over(surprised: &mut BTreeMap<AgentId, u64>, agent: &Agent, now_ms: u64) -> Shift {
     if agent.shift == Shift::On && agent.session.is_some() {
         surprised.insert(agent.name.clone(), now_ms);
@@ -103,8 +108,8 @@ fn over(surprised: &mut BTreeMap<AgentId, u64>, agent: &Agent, now_ms: u64) -> S
     }
 }
 
-/// Whether an agent of the reserve works without a shift: none was on at the login, and none has begun since. Who stays after a
-/// shift was not called in.
+/// Returns true if an agent in the reserve pool was called in: they signed in outside a shift, and
+/// no shift has started since. Staying signed in after a shift does not count.
 fn is_called_in(facts: &Facts<'_>, roster: &Roster<AgentId>, agent: &Agent) -> bool {
     let there_ms = facts.cell_now.since_ms(agent.session_since);
     let logged_in_ms = facts.wall_ms.saturating_sub(there_ms);
@@ -116,8 +121,8 @@ fn is_called_in(facts: &Facts<'_>, roster: &Roster<AgentId>, agent: &Agent) -> b
         }
 }
 
-/// Where a shift stands, and for which of the queues that the agent serves there is no time left in it; `work_ms` is how long
-/// one more conversation of each would take.
+/// Returns an agent's shift state and the queues whose work no longer fits in the shift. `work_ms`
+/// provides the expected handle time for each queue that the agent serves.
 fn shift<'q>(
     roster: &Roster<AgentId>,
     agent: &AgentId,
@@ -131,7 +136,7 @@ fn shift<'q>(
             Duty::Off { .. } | Duty::Unplanned => (Shift::Over, Vec::new()),
         };
     }
-    // Only near its end the exact time matters.
+    // Handle times only matter near the end of the shift.
     if duty.has_room(now_ms, WORK_MS_MAX) {
         return (Shift::On, Vec::new());
     }
@@ -144,7 +149,8 @@ fn shift<'q>(
     }
 }
 
-/// How long the next conversation of each queue is expected to take: the mean of those that it had.
+/// Returns the expected handle time of each queue's next conversation, based on the queue's average
+/// handle time.
 fn work_of<'p>(state: &State, plan: &'p FloorPlan) -> Vec<(&'p QueueId, u64, &'p QueuePlan)> {
     let queues = plan.queues.iter().map(|(queue, rules)| {
         let mean_ms = state.mean_work_ms([queue]);
@@ -164,10 +170,10 @@ mod tests {
     use crate::hours::read_hours;
 
     const HOUR_MS: u64 = 3_600_000;
-    /// Saturday, 2026-12-19, midnight in UTC.
+    /// Midnight UTC on Saturday, 2026-12-19.
     const DAY_MS: u64 = 20_806 * 24 * HOUR_MS;
 
-    /// Early in Frankfurt, where 06:00 is 05:00 in UTC.
+    /// Returns a roster with an early shift in Frankfurt, where 06:00 is 05:00 UTC.
     fn early(day_open: &str) -> Roster<AgentId> {
         let hours = HoursPlan {
             time_zone: "Europe/Berlin".to_owned(),
@@ -180,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn work_begins_with_the_shift_and_ends_with_what_still_fits() {
+    fn agent_gets_work_from_shift_start_while_it_still_fits() {
         let roster = early("daily 06:00-14:00");
         let [chats, cases] = ["chats", "cases"].map(|name| QueueId::new(name).unwrap());
         let at = |hours: f64| {
@@ -196,11 +202,11 @@ mod tests {
         let ending = [at(12.92), at(13.0), at(13.16)];
         assert_eq!(ending, [(); 3].map(|()| stands(Shift::Ending)));
         let over = at(13.17);
-        assert_eq!(over, stands(Shift::Over), "ten minutes after the end");
+        assert_eq!(over, stands(Shift::Over), "ten minutes after the shift ended");
     }
 
     #[test]
-    fn who_is_not_in_the_roster_is_bound_by_nothing() {
+    fn agent_without_roster_entry_is_always_on_shift() {
         let roster = early("daily 06:00-14:00");
         let ben = AgentId::new("ben").unwrap();
         let stands = shift(&roster, &ben, DAY_MS, Vec::new);
@@ -208,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_a_shift_has_bound_until_now_is_looked_at_and_who_has_none_is_not() {
+    fn only_agents_with_current_or_former_shift_are_checked() {
         let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         let queue = plan.queues.keys().next().unwrap().clone();
         let mut profile = plan.agents.into_values().next().unwrap();
@@ -225,13 +231,13 @@ mod tests {
     }
 
     #[test]
-    fn work_is_not_taken_all_of_a_sudden_from_who_was_on_shift_a_moment_ago() {
+    fn abrupt_shift_end_gets_grace_period() {
         let ana = AgentId::new("ana").unwrap();
         let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         let profile = plan.agents.into_values().next().unwrap();
         let mut agent = Agent::new(ana, Arc::new(profile));
         let mut surprised = BTreeMap::new();
-        assert_eq!(over(&mut surprised, &agent, 0), Shift::Over, "not there");
+        assert_eq!(over(&mut surprised, &agent, 0), Shift::Over, "the agent is not signed in");
         agent.session = Some(domain::ids::Session(1));
         assert_eq!(over(&mut surprised, &agent, 1_000), Shift::Ending);
         agent.shift = Shift::Ending;

@@ -1,4 +1,4 @@
-//! Claims about cells that tell nothing, or have not been asked yet.
+//! Tests routing when other cells are unresponsive or have not been queried yet.
 
 use domain::cell::Room;
 use domain::cell::command::{Command, Intent, StartClaim};
@@ -8,7 +8,8 @@ use super::step::{Act, Came, Router};
 use super::step_test::{Floor, WEST};
 
 impl Floor {
-    /// The west answers nothing, and the south has nobody; whether a queue is widened.
+    /// Runs one poll in which the west cell does not respond and the south cell has no agents.
+    /// Returns true if a queue overflows.
     fn widens(&mut self) -> bool {
         let mut widens = false;
         for act in self.look() {
@@ -23,20 +24,20 @@ impl Floor {
         widens
     }
 
-    /// How long it takes until a queue is widened, in milliseconds.
+    /// Returns the time until a queue overflows, in milliseconds.
     fn widens_after_ms(&mut self) -> u64 {
         let since_ms = self.at_ms;
         while !self.widens() {
             self.at_ms += 250;
-            assert!(self.at_ms < since_ms + 60_000, "it is not widened");
+            assert!(self.at_ms < since_ms + 60_000, "the queue did not overflow");
         }
         self.at_ms - since_ms
     }
 }
 
-/// Grace speaks no German, which the queue's one step no longer asks for.
+/// Grace does not speak German, but the queue's only overflow step drops that requirement.
 #[test]
-fn a_silent_cell_keeps_a_queue_from_whoever_is_there_for_ten_seconds() {
+fn unresponsive_cell_delays_overflow_by_ten_seconds() {
     let mut floor = Floor::with(|queue| {
         queue.widen = vec![Widening {
             after_ms: 600_000,
@@ -45,7 +46,7 @@ fn a_silent_cell_keeps_a_queue_from_whoever_is_there_for_ten_seconds() {
         }];
     });
     floor.log_in("grace-miller", Intent::Ready);
-    // Nobody is asked while nobody waits, and who is not asked is not silent.
+    // No cell is queried while the queues are empty, so this time does not count as silence.
     for _ in 0..60 {
         assert!(!floor.widens());
         floor.at_ms += 1_000;
@@ -55,7 +56,7 @@ fn a_silent_cell_keeps_a_queue_from_whoever_is_there_for_ten_seconds() {
 }
 
 #[test]
-fn a_new_leader_asks_for_what_the_last_one_has_claimed_before_it_gives_that_up() {
+fn new_leader_retries_inherited_request_before_abandoning_it() {
     let mut floor = Floor::with(|_| {});
     let conversation = floor.open("ann");
     floor.log(Command::StartClaim(StartClaim {
@@ -64,7 +65,7 @@ fn a_new_leader_asks_for_what_the_last_one_has_claimed_before_it_gives_that_up()
         in_line: false,
         choice: None,
     }));
-    // The election takes longer than a claim may.
+    // The election takes longer than the request timeout.
     floor.at_ms += 3_000;
     floor.router = Router::default();
     let gives_up = |acts: &[Act]| acts.iter().any(|act| matches!(act, Act::GiveUp(_)));
@@ -75,5 +76,5 @@ fn a_new_leader_asks_for_what_the_last_one_has_claimed_before_it_gives_that_up()
         floor.came(act, Came::Failed);
     }
     floor.at_ms += 2_000;
-    assert!(gives_up(&floor.look()), "nobody has answered");
+    assert!(gives_up(&floor.look()), "the request got no response");
 }

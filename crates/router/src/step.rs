@@ -1,7 +1,8 @@
-//! What a cell's router says to other cells, and when.
-//! Promise: time, the state of its cell, answers and random numbers are arguments; everything is said again until an
-//! entry says that it was answered; bounded in what is under way.
-//! Not here: for which work which cell is asked (`choice`), saying it (`run`).
+//! The router's state machine, which decides what to send to other cells and when.
+//!
+//! It is deterministic: time, cell state, responses and random numbers are all passed in. Each
+//! message is retried until a log entry records its response, and the number of in-flight actions
+//! is bounded. `cell_selection` picks the target cell, and `run` performs the I/O.
 
 use std::collections::BTreeMap;
 
@@ -18,81 +19,91 @@ use crate::wait::Pace;
 use crate::waiting::Waiting;
 use crate::widen::{Line, Widening};
 
-/// The state is looked at this often, in milliseconds, and with each change, but not more often than every `LOOK_MS`.
+/// Maximum interval between polls, in milliseconds. The router also polls after each state change,
+/// but at most once per `POLL_INTERVAL_MS`.
 pub const ROUND_MS: u64 = 250;
-/// See `ROUND_MS`.
+/// Minimum interval between polls triggered by state changes, in milliseconds.
 pub const LOOK_MS: u64 = 20;
-/// Messages to one cell that are under way, and proposals to the own one: who is silent takes no place of another.
+/// Maximum number of in-flight actions per destination, which is another cell or the local log.
+/// Separate limits keep an unresponsive cell from starving the others.
 pub(crate) const UNDER_WAY_MAX: usize = 256;
-/// The same for a cell that has not answered the last one, until it does: each message is tried again and again for as long
-/// as it lasts.
+/// Maximum number of in-flight messages to a cell whose last request failed. It is low because each
+/// message is retried until its timeout.
 const TO_SILENT_MAX: usize = 4;
-/// Waiting conversations of one kind for which other cells are asked in one round, where somebody is idle. All kinds share
-/// `UNDER_WAY_MAX`, and each has one at least.
+/// Maximum number of waiting conversations per category that are considered in one poll when
+/// another cell has idle agents. All categories share `IN_FLIGHT_MAX`, and each gets at least one.
 pub(crate) const WAITING_MAX: usize = 64;
-/// A claim without an answer is given up after this and two round trips, in milliseconds.
+/// Time after which an unanswered remote agent request is abandoned, in milliseconds. Two
+/// round-trip times are added to it.
 const CLAIM_MS: u64 = 2_000;
-/// What failed, and a cell that has nobody again and again, rest for a time between these, in milliseconds.
+/// Range of the random backoff after a failed action or repeated refusals, in milliseconds.
 const REST_MS: (u64, u64) = (250, 2_000);
-/// A cell that had nobody though it had said so is believed again so many times in a row: others claim the same slots.
+/// Number of consecutive refusals tolerated from a cell that reported idle agents before backing
+/// off. Some are expected because other cells compete for the same slots.
 const REFUSED_MAX: u32 = 3;
-/// What is said of an agent who is away is said again after this, in milliseconds.
+/// Interval at which agent presence messages and queries are repeated, in milliseconds.
 const AWAY_EVERY_MS: u64 = 1_000;
 
-/// Something to be said or logged. Each may be said twice: cells drop what they know.
+/// A message to send or a command to propose. All actions are idempotent because cells ignore
+/// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
-    /// Another cell is asked how many slots are idle for some kinds of work: `Came::Idle`.
+    /// Queries another cell's idle slots for some categories of work. Completes with
+    /// `ActionOutcome::Load`.
     AskIdle(CellId, Vec<Kind>),
-    /// An agent's cell is asked for one, and what it answers is logged here: `Came::Claimed`.
+    /// Requests a reservation from an agent's cell and commits the response locally. Completes with
+    /// `ActionOutcome::ReservationAnswered`.
     Reserve(Reserve),
-    /// An agent's cell is told that units are free; that it knows is logged here.
+    /// Releases a reservation in the agent's cell and commits the acknowledgment locally.
     Settle(Settle),
-    /// A conversation's cell is told that an agent is away.
+    /// Notifies a conversation's cell that its remote agent is absent.
     Away(CellId, AgentAway),
-    /// Another cell is asked whether its agents are there for whom work is on hold; what follows is logged here.
+    /// Queries another cell for the presence of its agents who have work on hold here, and commits
+    /// any resulting changes locally.
     AskAgents(CellId, Vec<AskAgent>),
-    /// A claim is logged here.
+    /// Commits a new remote agent request.
     Start(StartClaim),
-    /// That a claim is given up is logged here.
+    /// Commits the abandonment of a remote agent request.
     GiveUp(OfferId),
-    /// How far a queue is widened for everybody who waits in it is logged here.
+    /// Commits the overflow level for all conversations in a queue.
     Widen(WidenQueue),
-    /// Where an agent's shift stands is logged here.
+    /// Commits a change in an agent's shift state.
     Shift(SetShift),
 }
 
-/// What became of an act.
+/// The outcome of a router action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Came {
-    /// It was heard, and logged where that belongs to it.
+    /// The action succeeded, and its result was committed if necessary.
     Done,
-    /// Idle slots and what goes with them, in the order of the kinds.
+    /// The other cell's load for each category, in the order requested.
     Idle(Vec<Room>),
-    /// What was answered to a claim; it is logged.
+    /// The response to a reservation request. It has been committed, unless the request is still
+    /// queued.
     Claimed(ClaimAnswer),
-    /// It was refused, or nobody answered in time.
+    /// The action was refused or timed out.
     Failed,
 }
 
-/// What an act is about: one act of each at a time.
+/// Identifies the subject of an action. At most one action per key is in flight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum About {
-    /// A claim is asked for, given up or settled.
+    /// Reserving, abandoning or releasing a remote agent request.
     Claim(OfferId),
-    /// A claim could not be given up.
+    /// The backoff after a failed attempt to abandon a request.
     GivingUp(OfferId),
-    /// A claim is started.
+    /// Creating a remote agent request for a conversation.
     Start(ConversationId),
-    /// An agent is away.
+    /// Reporting an agent's absence to a cell.
     Away(CellId, AgentId),
-    /// Another cell is asked about its agents.
+    /// Querying another cell for the presence of its agents.
     Agents(CellId),
-    /// Another cell is asked for its idle slots.
+    /// Querying another cell for its idle slots.
     Idle(CellId),
-    /// A queue is widened for everybody, or for whoever may be served at some sites alone.
+    /// Changing a queue's overflow level, for all customers or for those with a residency
+    /// restriction.
     Queue(QueueId, Residency),
-    /// An agent's shift stands elsewhere.
+    /// Changing an agent's shift state.
     Shift(AgentId),
 }
 
@@ -111,8 +122,9 @@ impl Act {
         }
     }
 
-    /// What rests once it has failed. A claim is given up though the question for it rests: a cell that is silent would keep
-    /// the conversation from all others for longer.
+    /// Returns the key under which the action backs off after a failure. Abandoning has its own key
+    /// so that it can proceed while the reservation request is backing off. Otherwise an
+    /// unresponsive cell would keep the conversation from other cells for longer.
     fn rests_as(&self) -> About {
         match self {
             Self::GiveUp(offer) => About::GivingUp(*offer),
@@ -120,7 +132,7 @@ impl Act {
         }
     }
 
-    /// The other cell that is told or asked.
+    /// Returns the destination cell, or `None` for a local proposal.
     fn to(&self) -> Option<CellId> {
         match self {
             Self::AskIdle(cell, _) | Self::Away(cell, _) | Self::AskAgents(cell, _) => Some(*cell),
@@ -131,63 +143,63 @@ impl Act {
     }
 }
 
-/// What a cell's leader sees.
+/// The inputs to one poll of the router.
 pub struct Facts<'f> {
-    /// A monotonic clock of this node, in milliseconds.
+    /// This node's monotonic time in milliseconds.
     pub now_ms: u64,
-    /// Cell time by the leader's clock.
+    /// The current cell time according to the leader's clock.
     pub cell_now: CellTime,
-    /// The wall clock by which shifts begin and end, Unix milliseconds.
+    /// The wall clock time used for shifts, in Unix milliseconds.
     pub wall_ms: u64,
-    /// The cell.
+    /// The local cell's state.
     pub state: &'f State,
-    /// What the state has due to other cells.
+    /// The messages that the state requires to be sent to other cells.
     pub due: &'f [Due],
-    /// All other cells that run, in order.
+    /// All other active cells, in order.
     pub cells: &'f [CellId],
-    /// The other cell that answers for an agent; `None` for one of this cell.
+    /// Returns the cell that manages an agent, or `None` if the agent belongs to this cell.
     pub cell_of: &'f dyn Fn(&AgentId) -> Option<CellId>,
-    /// The site at which another cell is at home.
+    /// Returns another cell's home site.
     pub site_of: &'f dyn Fn(CellId) -> Option<SiteId>,
-    /// How fast a line of this cell moves; `None` where nobody is there to serve it.
+    /// Returns a local queue's service and abandonment rates, or `None` if no agent is serving it.
     pub pace: &'f dyn Fn(&QueueId) -> Option<Pace>,
-    /// The site of this cell is not well, or is being emptied.
+    /// True if this cell's site is unhealthy or draining.
     pub site_ails: bool,
 }
 
-/// When something came, with what chance has to do with it.
+/// The time at which an action completed, and the randomness for its backoff.
 #[derive(Debug, Clone, Copy)]
 pub struct At {
-    /// The clock of `Facts`.
+    /// The monotonic time in milliseconds, on the same clock as `RouterInputs::now_ms`.
     pub now_ms: u64,
-    /// A uniform number of 64 bits.
+    /// A uniformly distributed 64-bit random number.
     pub draw: u64,
 }
 
-/// How it stands with what is said to a cell.
+/// Flow control state for one destination.
 #[derive(Debug, Default)]
 struct Way {
     under_way: usize,
-    /// The last that came of it was no answer.
+    /// True if the last request to this destination failed.
     is_silent: bool,
 }
 
-/// The router of one cell.
+/// The routing state machine of one cell.
 #[derive(Debug, Default)]
 pub struct Router {
-    /// Since when the cell is served from here.
+    /// The monotonic time since which this node has been serving the cell.
     serves_since_ms: Option<u64>,
-    /// What is under way, and since when.
+    /// The in-flight actions and their start times.
     busy: BTreeMap<About, u64>,
-    /// The ways to other cells, and to the own log.
+    /// Flow control state for each other cell, and for the local log under `None`.
     ways: BTreeMap<Option<CellId>, Way>,
-    /// Until when it is not said again.
+    /// The time before which each action must not be repeated.
     held: BTreeMap<About, u64>,
     reports: BTreeMap<CellId, Report>,
     round_trips_ms: BTreeMap<CellId, u64>,
-    /// Cells that had nobody for a kind of work though they had said so.
+    /// Backoff state for cells that refused a category of work after reporting idle agents.
     resting: BTreeMap<(CellId, Kind), Rest>,
-    /// When a cell last said that a claim waits in its line.
+    /// When the agent's cell last confirmed that each request is in its queue.
     in_line: BTreeMap<OfferId, u64>,
     waiting: Waiting,
     widening: Widening,
@@ -195,14 +207,16 @@ pub struct Router {
 }
 
 impl Router {
-    /// The cell is not served from here: what others have said is of no use by the time that it is.
+    /// Resets the router while this node is not serving the cell. Load reports are discarded
+    /// because they would be stale by the time it serves again.
     pub fn stand_by(&mut self) {
         self.serves_since_ms = None;
         self.reports.clear();
         self.widening.stand_by();
     }
 
-    /// Everything that is due and not under way, which it is from now on: each act ends with `came`.
+    /// Returns the actions that are due and marks them as in flight. The caller must report each
+    /// outcome with `complete`.
     pub fn look(&mut self, facts: Facts<'_>) -> Vec<Act> {
         let now_ms = facts.now_ms;
         self.serves_since_ms.get_or_insert(now_ms);
@@ -212,7 +226,8 @@ impl Router {
         self.in_line
             .retain(|_, at_ms| at_ms.saturating_add(FRESH_MS) > now_ms);
         self.waiting.look(&facts, &self.reports);
-        // First what is given up: a claim that is said again for ever would keep its conversation from all others.
+        // Abandon timed-out requests first. A request that is retried forever would keep its
+        // conversation from all other cells.
         let mut acts: Vec<Act> = self.too_old(&facts).map(Act::GiveUp).collect();
         let due = facts.due.iter().filter(|due| !self.rests(&about(due)));
         acts.extend(due.cloned().map(|due| act(&facts, due)));
@@ -227,15 +242,19 @@ impl Router {
         acts
     }
 
-    /// When it is to look again though nothing changes: what rests is said then.
+    /// Returns when to poll next if the state does not change: at the next round, or earlier if a
+    /// backoff expires.
     pub fn next_look_ms(&self, now_ms: u64) -> u64 {
         let round_ms = now_ms.saturating_add(ROUND_MS);
         let rested = self.held.values().copied().filter(|until| *until > now_ms);
         rested.fold(round_ms, u64::min)
     }
 
-    /// The claims to start. Cells are compared only where something may come of it: somebody is idle in one, or somebody waits
-    /// here who stands in the line of none. With many in such lines most looks follow what one of them has heard there.
+    /// Returns the remote agent requests to create.
+    ///
+    /// Cells are only compared if some cell has an idle agent or some local conversation is not yet
+    /// queued remotely. This saves work when many conversations are queued remotely, because most
+    /// polls are then triggered by a response for one of them.
     fn wanted(&self, facts: &Facts<'_>) -> Vec<StartClaim> {
         let is_anybody_idle = self.waiting.is_anybody_idle();
         if !is_anybody_idle && self.waiting.stands_elsewhere() {
@@ -265,7 +284,7 @@ impl Router {
         wanted
     }
 
-    /// Asks the cells that have not just been asked.
+    /// Returns load queries for the cells that were not queried recently.
     fn ask_for_idle(&self, facts: &Facts<'_>) -> Vec<Act> {
         let cells = facts.cells.iter().copied();
         let cells = cells.filter(|cell| !self.rests(&About::Idle(*cell)));
@@ -280,7 +299,7 @@ impl Router {
             .collect()
     }
 
-    /// Whether an act is under way, or not to be said again yet.
+    /// Returns true if an action with this key is in flight or must not be repeated yet.
     fn rests(&self, about: &About) -> bool {
         self.held.contains_key(about) || self.busy.contains_key(about)
     }
@@ -302,13 +321,15 @@ impl Router {
         free
     }
 
-    /// Claims that nobody has answered: given up, another cell can be asked.
+    /// Returns the requests that timed out without a response. Abandoning them allows another cell
+    /// to be tried.
     fn too_old(&self, facts: &Facts<'_>) -> impl Iterator<Item = OfferId> {
         let slowest_ms = self.round_trips_ms.values().max().copied().unwrap_or(0);
         let patience_ms = CLAIM_MS + slowest_ms.saturating_mul(2);
         let then = CellTime(facts.cell_now.0.saturating_sub(patience_ms));
         let heard_ms = facts.now_ms.saturating_sub(patience_ms);
-        // A new leader has to ask first: an election may take longer than a claim.
+        // A new leader must send the request itself first, because an election can take longer than
+        // the timeout.
         let since_ms = self.serves_since_ms.unwrap_or(facts.now_ms);
         let has_asked = facts.now_ms.saturating_sub(since_ms) >= patience_ms;
         let old = self.waiting.asked_before(then);
@@ -318,20 +339,20 @@ impl Router {
         })
     }
 
-    /// An act has ended.
+    /// Records the outcome of an action.
     pub fn came(&mut self, act: Act, came: Came, at: At) {
         let about = act.about();
         let since_ms = self.busy.remove(&about).unwrap_or(at.now_ms);
         let way = self.ways.entry(act.to()).or_default();
         way.under_way = way.under_way.saturating_sub(1);
-        // What the own log refuses says nothing of the next entry.
+        // A refusal by the local state machine does not imply that the next proposal will fail.
         way.is_silent = came == Came::Failed && act.to().is_some();
         let until = |ms: u64| at.now_ms.saturating_add(ms);
         let rested = until(REST_MS.0 + at.draw % (REST_MS.1 - REST_MS.0));
         match (act, came) {
             (act, Came::Failed) => {
                 self.held.insert(act.rests_as(), rested);
-                // What a cell has told before it fell silent lures no more claims there.
+                // Discard the cell's last report so that it attracts no more requests.
                 if let Some(cell) = act.to() {
                     self.reports.remove(&cell);
                 }
@@ -378,8 +399,9 @@ impl Router {
 }
 
 impl Router {
-    /// A cell has given a slot, or had none: its last report is older than that. The next one comes soon and is believed; a
-    /// cell that refuses again and again, as where its only idle agents have declined, rests.
+    /// Adjusts a cell's load report after the cell granted or refused a reservation. The next
+    /// report arrives soon and is trusted. A cell that refuses repeatedly, for example because its
+    /// only idle agents have declined, is put into backoff.
     fn answered(&mut self, of: (CellId, Kind), nobody: bool, (now_ms, rested_ms): (u64, u64)) {
         let report = self.reports.get_mut(&of.0);
         if let Some(idle) = report.and_then(|report| report.idle.get_mut(&of.1)) {
@@ -389,7 +411,7 @@ impl Router {
             self.resting.remove(&of);
             return;
         }
-        // Somebody else was faster: what is left is asked at once.
+        // Another cell took the slot first, so refresh the load report immediately.
         self.held.remove(&About::Idle(of.0));
         let rest = self.resting.entry(of).or_default();
         rest.refused += 1;
@@ -401,7 +423,7 @@ impl Router {
     }
 }
 
-/// What the act is about that follows from something due.
+/// Returns the key of the action that sends a due message.
 fn about(due: &Due) -> About {
     match due {
         Due::Reserve(asked) => About::Claim(asked.offer),
@@ -411,7 +433,8 @@ fn about(due: &Due) -> About {
     }
 }
 
-/// What is due, with the place that a claim has in the line of the agents' cell at this moment.
+/// Converts a due message to an action. For a queued request, fills in the current wait, which
+/// determines its position in the remote queue.
 fn act(facts: &Facts<'_>, due: Due) -> Act {
     match due {
         Due::Reserve(mut asked) => {
@@ -423,7 +446,8 @@ fn act(facts: &Facts<'_>, due: Due) -> Act {
                     Who::Anybody => {
                         IN_LINE_MARGIN_MS.saturating_add(cost_ms(facts, &needs.queue, cell))
                     }
-                    // Nobody else could serve it sooner: in that agent's own line its whole wait counts.
+                    // No other agent could serve it sooner, so its full wait counts in that agent's
+                    // personal queue.
                     Who::Named(_) | Who::Owner(_) => 0,
                 };
                 place.waited_ms = waited_ms.saturating_sub(less_ms);
@@ -436,7 +460,7 @@ fn act(facts: &Facts<'_>, due: Due) -> Act {
     }
 }
 
-/// What it costs to be served by agents of another cell, in milliseconds of waiting.
+/// Returns the routing cost of serving `queue` from another cell, in milliseconds of waiting.
 fn cost_ms(facts: &Facts<'_>, queue: &QueueId, cell: CellId) -> u64 {
     let rules = facts.state.plan().and_then(|plan| plan.queues.get(queue));
     rules.map_or(0, |rules| match rules.elsewhere_at_ms.is_empty() {
@@ -452,7 +476,8 @@ fn asked_for(due: &[Due]) -> impl Iterator<Item = &Reserve> {
     })
 }
 
-/// Claims that are asked for, by cell, and those that wait in its lines, by queue and class too.
+/// Counts the pending requests for idle agents by cell, and the remotely queued requests by cell,
+/// queue and priority.
 fn asked(due: &[Due]) -> (BTreeMap<CellId, u32>, LinesJoined<'_>) {
     let (mut asked, mut in_line) = (BTreeMap::new(), BTreeMap::new());
     for Reserve { offer, needs, .. } in asked_for(due) {
@@ -468,7 +493,7 @@ fn asked(due: &[Due]) -> (BTreeMap<CellId, u32>, LinesJoined<'_>) {
     (asked, in_line)
 }
 
-/// Claims for work that waits for one agent whom another cell answers for.
+/// Returns requests for conversations that are waiting for a specific agent in another cell.
 fn named(facts: &Facts<'_>) -> Vec<StartClaim> {
     let waiting = facts.state.claimable_by_name(WAITING_MAX).into_iter();
     waiting
@@ -476,7 +501,8 @@ fn named(facts: &Facts<'_>) -> Vec<StartClaim> {
             Some(StartClaim {
                 conversation,
                 agent_cell: (facts.cell_of)(&agent)?,
-                // Whoever is to wait until that agent is free does so there, in order with that cell's own.
+                // A conversation that must wait until the agent is free is queued in the agent's
+                // cell, in order with that cell's own conversations.
                 in_line: facts.state.waits_in_own_line(conversation.index),
                 choice: None,
             })

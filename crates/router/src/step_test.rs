@@ -1,4 +1,4 @@
-//! Claims about what a router says and when, on a cell without agents.
+//! Tests which actions the router emits and when, mostly for a cell without local agents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use super::wait::{Pace, Seen};
 pub(super) const WEST: CellId = CellId(2);
 const SOUTH: CellId = CellId(3);
 
-/// A cell with its router.
+/// A test fixture with a cell and its router.
 pub(super) struct Floor {
     cell: Cell,
     pub(super) router: Router,
     pub(super) at_ms: u64,
-    /// Of every line.
+    /// The rates reported for every queue.
     pace: Option<Pace>,
 }
 
@@ -38,7 +38,7 @@ impl Floor {
         Self::with(|queue| queue.elsewhere_ms = ms)
     }
 
-    /// The sample floor with each queue changed.
+    /// Creates a fixture from the sample routing configuration, applying `change` to each queue.
     pub(super) fn with(change: impl Fn(&mut QueuePlan)) -> Self {
         let mut plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         plan.queues.values_mut().for_each(change);
@@ -129,7 +129,8 @@ impl Floor {
         self.router.came(act, came, at);
     }
 
-    /// The other cells say how many slots are idle; what is begun then.
+    /// Answers the load queries with the given idle slots, and returns the actions of the next
+    /// poll.
     fn hear(&mut self, idle: [u32; 2]) -> Vec<Act> {
         for act in self.look() {
             let Act::AskIdle(cell, _) = act else {
@@ -140,7 +141,8 @@ impl Floor {
         self.look()
     }
 
-    /// Logs the claims that are begun; what is asked then.
+    /// Commits the new remote agent requests, and returns the reservation requests of the next
+    /// poll.
     fn start(&mut self, acts: Vec<Act>) -> Vec<Reserve> {
         for act in acts {
             let Act::Start(start) = &act else {
@@ -157,7 +159,7 @@ impl Floor {
     }
 }
 
-/// What a cell tells that has so many idle slots.
+/// Returns the load report of a cell with `idle` idle slots.
 fn idle_slots(idle: u32) -> Came {
     let room = Room {
         idle,
@@ -169,12 +171,12 @@ fn idle_slots(idle: u32) -> Came {
 }
 
 #[test]
-fn nobody_is_asked_while_nobody_waits() {
+fn no_cell_is_queried_while_queues_are_empty() {
     assert_eq!(Floor::new().look(), []);
 }
 
 #[test]
-fn who_waits_is_claimed_for_where_a_slot_is_idle_and_each_thing_is_said_once_at_a_time() {
+fn request_goes_to_idle_cell_with_one_action_in_flight() {
     let mut floor = Floor::new();
     let ann = floor.open("ann");
     let acts = floor.hear([0, 1]);
@@ -182,20 +184,20 @@ fn who_waits_is_claimed_for_where_a_slot_is_idle_and_each_thing_is_said_once_at_
         panic!("{acts:?}")
     };
     assert_eq!((start.conversation, start.agent_cell), (ann, SOUTH));
-    assert_eq!(floor.look(), [], "it is under way");
+    assert_eq!(floor.look(), [], "the proposal is in flight");
     let asked = floor.start(acts);
     assert_eq!(asked.len(), 1);
-    assert_eq!(floor.look(), [], "the question is under way");
+    assert_eq!(floor.look(), [], "the reservation request is in flight");
     let unheard = Act::Reserve(asked[0].clone());
     floor.came(unheard.clone(), Came::Failed);
-    assert_eq!(floor.look(), [], "what has failed rests");
+    assert_eq!(floor.look(), [], "a failed action backs off");
     floor.at_ms += 250;
     assert!(floor.look().contains(&unheard));
 }
 
-/// A hundred conversations at once, five minutes each: every three seconds one ends.
+/// With 100 concurrent conversations of five minutes each, one ends every three seconds.
 #[test]
-fn who_is_likely_to_be_served_at_home_soon_is_claimed_for_later_and_those_behind_at_once() {
+fn short_local_wait_delays_remote_request_and_long_wait_does_not() {
     let mut floor = Floor::where_elsewhere_costs(5_000);
     let past = Seen {
         handled: 995,
@@ -211,17 +213,18 @@ fn who_is_likely_to_be_served_at_home_soon_is_claimed_for_later_and_those_behind
         });
         started.collect()
     };
-    assert_eq!(claimed_for(floor.hear([0, 2])), [ben], "6 s are too long");
+    assert_eq!(claimed_for(floor.hear([0, 2])), [ben], "a 6 s wait exceeds the routing cost");
     floor.at_ms += 4_999;
     assert_eq!(claimed_for(floor.hear([0, 2])), []);
     floor.at_ms += 1;
     let later = claimed_for(floor.look());
-    assert_eq!(later, [ann], "it was not as likely");
+    assert_eq!(later, [ann], "the actual wait has reached the routing cost");
 }
 
-/// Who has zoe's history is on a break, and zoe is kept for her beside a colleague who is free.
+/// Zoe's previous agent is on a break, and zoe waits for that agent even though a colleague is
+/// free.
 #[test]
-fn a_queue_widens_by_the_wait_that_customers_are_told_unless_somebody_is_free() {
+fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
     let mut floor = Floor::with(|queue| {
         queue.sticky = Some(Sticky {
             within_ms: 86_400_000,
@@ -247,24 +250,24 @@ fn a_queue_widens_by_the_wait_that_customers_are_told_unless_somebody_is_free() 
     open.served_by = Some(AgentId::new("anna-becker").unwrap());
     floor.log(Command::Open(open));
     let widens = |acts: Vec<Act>| acts.iter().any(|act| matches!(act, Act::Widen(_)));
-    assert!(!widens(floor.look()), "jonas is free for whoever comes");
+    assert!(!widens(floor.look()), "jonas is free for the next customer");
     for n in 0..4 {
         floor.open(&format!("max-{n}"));
     }
     floor.at_ms += 1_000;
-    assert!(widens(floor.look()), "now he has four");
+    assert!(widens(floor.look()), "jonas now has four conversations");
 }
 
 #[test]
-fn where_nobody_is_at_home_others_are_claimed_from_at_once() {
+fn unstaffed_queue_requests_remote_agent_immediately() {
     let mut floor = Floor::where_elsewhere_costs(5_000);
     floor.open("ann");
     assert_eq!(claimed(&floor.hear([0, 2])), [SOUTH]);
 }
 
-/// A hundred conversations at once, five minutes each: ann waits 3 s for the next one who is free at home.
+/// With 100 concurrent conversations of five minutes each, ann waits 3 s for the next local agent.
 #[test]
-fn a_site_that_costs_less_than_the_wait_at_home_is_asked_before_one_with_more_idle_agents() {
+fn cheap_site_is_preferred_over_site_with_more_idle_agents() {
     let mut floor = Floor::with(|queue| {
         let site = |name| SiteId::new(name).unwrap();
         queue.elsewhere_at_ms = [(site("sha"), 1_000), (site("iad"), 60_000)].into();
@@ -277,10 +280,10 @@ fn a_site_that_costs_less_than_the_wait_at_home_is_asked_before_one_with_more_id
     floor.pace = Some(Pace::new(100, past));
     floor.open("ann");
     floor.open("ben");
-    assert_eq!(claimed(&floor.hear([1, 9])), [WEST], "ben waits at home");
+    assert_eq!(claimed(&floor.hear([1, 9])), [WEST], "ben waits for a local agent");
 }
 
-/// The cells on which claims are started.
+/// Returns the target cells of the new remote agent requests.
 fn claimed(acts: &[Act]) -> Vec<CellId> {
     let started = acts.iter().filter_map(|act| match act {
         Act::Start(start) => Some(start.agent_cell),
@@ -290,7 +293,7 @@ fn claimed(acts: &[Act]) -> Vec<CellId> {
 }
 
 impl Floor {
-    /// Another cell has nobody for what is asked, and that is logged.
+    /// Commits a response that the other cell has no free agent for the request.
     fn refuse(&mut self, asked: Reserve) {
         let answer = ClaimAnswer::NobodyFree;
         self.log(Command::ClaimAnswered(ClaimAnswered {
@@ -302,7 +305,7 @@ impl Floor {
 }
 
 #[test]
-fn a_cell_that_had_nobody_is_asked_anew_and_the_next_one_is_claimed_from() {
+fn refusal_triggers_new_load_query_and_request_to_next_cell() {
     let mut floor = Floor::new();
     floor.open("ann");
     let acts = floor.hear([1, 2]);
@@ -316,7 +319,7 @@ fn a_cell_that_had_nobody_is_asked_anew_and_the_next_one_is_claimed_from() {
 }
 
 #[test]
-fn a_cell_that_says_it_has_somebody_and_refuses_four_times_rests() {
+fn cell_is_backed_off_after_four_refusals() {
     let mut floor = Floor::new();
     floor.open("ann");
     let mut refused = 0;
@@ -332,11 +335,11 @@ fn a_cell_that_says_it_has_somebody_and_refuses_four_times_rests() {
     }
     assert_eq!(refused, 4);
     floor.at_ms += 1;
-    assert_eq!(claimed(&floor.look()), [WEST], "after the shortest rest");
+    assert_eq!(claimed(&floor.look()), [WEST], "after the minimum backoff");
 }
 
 #[test]
-fn a_claim_that_nobody_answers_is_given_up_after_two_seconds_and_two_round_trips() {
+fn unanswered_request_is_abandoned_after_two_seconds_plus_two_round_trips() {
     let mut floor = Floor::new();
     floor.open("ann");
     for act in floor.look() {
@@ -352,12 +355,12 @@ fn a_claim_that_nobody_answers_is_given_up_after_two_seconds_and_two_round_trips
     floor.at_ms += 1;
     let acts = floor.look();
     assert!(acts.contains(&given_up));
-    assert!(!acts.contains(&Act::Reserve(asked)), "it is not said again");
+    assert!(!acts.contains(&Act::Reserve(asked)), "the request is not sent again");
 }
 
-/// Li-wei's cell is silent for a minute.
+/// The cell of agent li-wei is unresponsive for a minute.
 #[test]
-fn who_waits_for_one_agent_of_a_silent_cell_is_asked_for_again_and_nothing_is_logged_for_it() {
+fn named_agent_request_to_unresponsive_cell_is_retried_without_log_entries() {
     let mut floor = Floor::new();
     let ann = floor.open_in("ann", QueueId::new("travel-zh").ok());
     floor.log(Command::Assign(Assign {
@@ -384,7 +387,7 @@ fn who_waits_for_one_agent_of_a_silent_cell_is_asked_for_again_and_nothing_is_lo
                 Act::Reserve(asked) => {
                     assert_eq!(asked.needs.who, Who::Named("li-wei".parse().unwrap()));
                     let waits_there = asked.needs.place.is_some();
-                    assert!(waits_there, "in her own line");
+                    assert!(waits_there, "queued in the agent's personal queue");
                     questions += 1;
                 }
                 logged => panic!("{logged:?}"),
@@ -397,7 +400,7 @@ fn who_waits_for_one_agent_of_a_silent_cell_is_asked_for_again_and_nothing_is_lo
 }
 
 #[test]
-fn a_cell_that_does_not_answer_is_not_claimed_from_again_for_what_it_said_before() {
+fn stale_report_of_unresponsive_cell_is_not_used() {
     let mut floor = Floor::new();
     let ann = floor.open("ann");
     let acts = floor.hear([0, 1]);
@@ -407,7 +410,7 @@ fn a_cell_that_does_not_answer_is_not_claimed_from_again_for_what_it_said_before
     floor.came(Act::Reserve(asked.clone()), Came::Failed);
     floor.log(Command::AbandonClaim(asked.offer));
     let acts = floor.look();
-    assert_eq!(claimed(&acts), [], "{ann} waits for who answers");
+    assert_eq!(claimed(&acts), [], "{ann} waits for a cell that responds");
     for act in acts {
         if let Act::AskIdle(cell, _) = &act {
             let idle = idle_slots(u32::from(*cell == WEST));
@@ -417,9 +420,9 @@ fn a_cell_that_does_not_answer_is_not_claimed_from_again_for_what_it_said_before
     assert_eq!(claimed(&floor.look()), [WEST]);
 }
 
-/// West has lost its majority, and 300 claims on it have ended.
+/// The west cell has lost its quorum, and 300 requests to it have been abandoned.
 #[test]
-fn a_silent_cell_holds_up_nothing_that_is_said_to_others() {
+fn unresponsive_cell_does_not_block_messages_to_other_cells() {
     let mut floor = Floor::new();
     for n in 0..300 {
         let conversation = floor.open(&format!("customer {n}"));
@@ -443,25 +446,25 @@ fn a_silent_cell_holds_up_nothing_that_is_said_to_others() {
     let mut acts = floor.look();
     assert_eq!(settles(&acts), 256);
     let south = |act: &Act| matches!(act, Act::AskIdle(SOUTH, _));
-    let asked = acts.iter().position(south).expect("South is asked");
+    let asked = acts.iter().position(south).expect("the south cell is queried");
     floor.came(acts.remove(asked), idle_slots(1));
     assert!(claimed(&floor.look()).contains(&SOUTH));
     for act in acts.drain(1..) {
         floor.came(act, Came::Failed);
     }
-    assert_eq!(settles(&floor.look()), 3, "one more is under way");
+    assert_eq!(settles(&floor.look()), 3, "one more is still in flight");
     floor.came(acts.remove(0), Came::Done);
-    assert!(settles(&floor.look()) > 3, "it has answered");
+    assert!(settles(&floor.look()) > 3, "the cell has responded");
 }
 
 #[test]
-fn other_cells_are_asked_about_a_widened_queue_however_long_the_lines_before_it_are() {
+fn queue_with_overflow_steps_is_queried_despite_long_queues_ahead() {
     let mut floor = Floor::new();
     let state = floor.cell.state();
     let steps = |rules: &domain::plan::QueuePlan| !rules.widen.is_empty();
     let plan = state.plan().unwrap();
     let found = plan.queues.iter().find(|(_, rules)| steps(rules));
-    let widened = found.expect("the sample has one").0.clone();
+    let widened = found.expect("the sample has a queue with overflow steps").0.clone();
     for n in 0..100 {
         floor.open(&format!("before {n}"));
     }
@@ -470,12 +473,13 @@ fn other_cells_are_asked_about_a_widened_queue_however_long_the_lines_before_it_
         Act::AskIdle(_, kinds) => Some(kinds),
         _ => None,
     });
-    let asked = asked.expect("others are asked");
+    let asked = asked.expect("other cells are queried");
     assert!(asked.iter().any(|kind| kind.queue == widened), "{asked:?}");
 }
 
 impl Floor {
-    /// Other cells have one idle slot each for such work alone; for whom claims are started then.
+    /// Reports one idle slot per cell for the categories that match `is_served`, and returns the
+    /// conversations that get a request.
     fn claimed_where_idle(&mut self, is_served: impl Fn(&Kind) -> bool) -> Vec<ConversationId> {
         for act in self.look() {
             let Act::AskIdle(_, kinds) = &act else {
@@ -497,7 +501,7 @@ impl Floor {
 }
 
 #[test]
-fn a_long_line_that_nobody_can_serve_hides_no_other_queue() {
+fn long_unservable_queue_does_not_starve_other_queues() {
     let mut floor = Floor::new();
     for n in 0..100 {
         floor.open(&format!("before {n}"));
@@ -507,11 +511,11 @@ fn a_long_line_that_nobody_can_serve_hides_no_other_queue() {
     let [ann, ben] = ["ann", "ben"].map(|name| floor.open_in(name, Some(english.clone())));
     floor.open_in("cat", Some(english.clone()));
     let claimed = floor.claimed_where_idle(|kind| kind.queue == english);
-    assert_eq!(claimed, [ann, ben], "as many as are idle, in their order");
+    assert_eq!(claimed, [ann, ben], "one request per idle slot, in queue order");
 }
 
 #[test]
-fn a_long_line_on_one_channel_hides_no_other_channel_of_its_queue() {
+fn backlog_on_one_channel_does_not_starve_other_channels() {
     let mut floor = Floor::new();
     for n in 0..100 {
         let mail = Open {
@@ -527,7 +531,7 @@ fn a_long_line_on_one_channel_hides_no_other_channel_of_its_queue() {
 }
 
 #[test]
-fn the_place_in_another_line_follows_the_leaders_clock_and_what_that_site_costs() {
+fn remote_queue_position_reflects_current_wait_minus_site_cost() {
     let at = |site, ms| (SiteId::new(site).unwrap(), ms);
     let mut floor = Floor::with(|queue| {
         queue.elsewhere_at_ms = BTreeMap::from([at("sha", 2_000), at("iad", 60_000)]);
@@ -544,7 +548,7 @@ fn the_place_in_another_line_follows_the_leaders_clock_and_what_that_site_costs(
     let waited_ms = |asked: &Reserve| asked.needs.place.map(|place| place.waited_ms);
     assert_eq!(waited_ms(&asked), Some(20_000 - 5_000 - 2_000));
     floor.came(Act::Reserve(asked), Came::Claimed(ClaimAnswer::InLine));
-    // Nothing is logged meanwhile.
+    // No entries are committed in the meantime.
     floor.at_ms += 1_000;
     let again = floor.look().into_iter().find_map(|act| match act {
         Act::Reserve(asked) => Some(asked),
@@ -554,7 +558,7 @@ fn the_place_in_another_line_follows_the_leaders_clock_and_what_that_site_costs(
 }
 
 impl Floor {
-    /// Time passes, and where a shift stands otherwise by then is logged.
+    /// Advances time and commits any resulting shift changes.
     fn pass_ms(&mut self, ms: u64) {
         self.at_ms += ms;
         for act in self.look() {
@@ -566,9 +570,9 @@ impl Floor {
     }
 }
 
-/// Anna works from two to ten; the floor opens at midnight.
+/// Anna's shift is from 02:00 to 10:00, and the test starts at midnight.
 #[test]
-fn who_is_called_in_from_the_reserve_gets_work_until_a_shift_has_begun_and_ended() {
+fn called_in_reserve_agent_gets_work_until_next_shift_ends() {
     const HOUR_MS: u64 = 3_600_000;
     let shift = "[hours.early]\ntime_zone = \"UTC\"\nopen = [\"daily 02:00-10:00\"]";
     let text = format!("{}\n{shift}\n", wire::floor::SAMPLE);
@@ -593,6 +597,6 @@ fn who_is_called_in_from_the_reserve_gets_work_until_a_shift_has_begun_and_ended
     assert_ne!(
         at(Pool::Reserve)[3],
         Shift::On,
-        "nobody called her for after it"
+        "staying after the shift does not count as being called in"
     );
 }

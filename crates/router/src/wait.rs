@@ -1,36 +1,41 @@
-//! How long those in a line are likely to wait from now on.
-//! Promise: pure; the mean is exact, the percentiles are within 2 % of the exact ones.
-//! Not here: what a line has seen (`domain`), whom it is told (`api`).
+//! Estimates the remaining wait time (EWT) for each position in a queue.
 //!
-//! A line that is served at rate `a` and whose customers give up at rate `t` each is Erlang-A (Garnett, Mandelbaum, Reiman:
-//! "Designing a Call Center with Impatient Customers", 2002). Whoever stands behind `n` others waits for a sum of
-//! independent exponential times with the rates `a + j t`, j = 0..n. Its percentiles are those of the gamma distribution
-//! with the same mean and variance, by the cube root of Wilson and Hilferty ("The Distribution of Chi-Square", 1931).
+//! The functions are pure. Under the model, the mean is exact and the percentiles are within 2% of
+//! the exact values. `acd` collects the queue statistics, and `api` reports the estimates to
+//! customers.
+//!
+//! A queue that is served at rate `a`, and whose customers each abandon at rate `t`, follows the
+//! Erlang A model (Garnett, Mandelbaum, Reiman: "Designing a Call Center with Impatient Customers",
+//! 2002). The wait of a customer behind `n` others is a sum of independent exponential times with
+//! rates `a + j t` for j = 0..n. Its percentiles are approximated by a gamma distribution with the
+//! same mean and variance, using the cube root transformation of Wilson and Hilferty ("The
+//! Distribution of Chi-Square", 1931).
 
-/// A line that has seen little is taken to have had so many conversations more,
+/// Number of imaginary conversations added to a queue's history as a prior, which stabilizes
+/// estimates from little data.
 const PRIOR_HANDLED: f64 = 5.0;
-/// which took so long each, in milliseconds.
+/// Handle time of each conversation in the prior, in milliseconds.
 const PRIOR_HANDLE_MS: f64 = 300_000.0;
-/// and whose customers had waited so long without giving up, in milliseconds.
+/// Time that each customer in the prior waited without abandoning, in milliseconds.
 const PRIOR_PATIENCE_MS: f64 = 600_000.0;
-/// The normal distribution's 80th percentile.
+/// The 80th percentile of the standard normal distribution.
 const Z80: f64 = 0.841_621;
 
-/// What has happened in a line: sums that only grow.
+/// Cumulative counters for a queue, from which its rates are estimated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Pieces of work that agents have ended.
+    /// The number of work items that agents have finished.
     pub handled: u64,
-    /// Work on them, after-contact work included, in milliseconds.
+    /// The total handle time, including after-contact work, in milliseconds.
     pub handle_ms: u64,
-    /// Customers who gave up.
+    /// The number of customers who abandoned the queue.
     pub abandoned: u64,
-    /// Time that all customers have waited, those who still do included, in milliseconds.
+    /// The total wait time of all customers, including those still waiting, in milliseconds.
     pub waited_ms: u64,
 }
 
 impl Seen {
-    /// What has happened after `before`.
+    /// Returns the growth of each counter since the `before` sample.
     #[must_use]
     pub fn since(self, before: Self) -> Self {
         Self {
@@ -42,7 +47,7 @@ impl Seen {
     }
 }
 
-/// How fast a line is served and left, each per millisecond.
+/// A queue's service rate and per-customer abandonment rate, both per millisecond.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Pace {
     served: f64,
@@ -50,7 +55,8 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Of a line for which `slots` conversations are worked on at once: one at least, since somebody comes to it in time.
+    /// Estimates the rates of a queue whose agents handle `slots` conversations concurrently. At
+    /// least one slot is assumed, because an agent will eventually serve the queue.
     pub fn new(slots: u64, seen: Seen) -> Self {
         let handled = seen.handled as f64 + PRIOR_HANDLED;
         let handle_ms = seen.handle_ms as f64 + PRIOR_HANDLED * PRIOR_HANDLE_MS;
@@ -61,7 +67,7 @@ impl Pace {
         }
     }
 
-    /// The same line where everything takes so many times as long.
+    /// Returns rates under which every wait is longer by a factor of `times`.
     #[must_use]
     pub fn slower(self, times: f64) -> Self {
         Self {
@@ -70,7 +76,8 @@ impl Pace {
         }
     }
 
-    /// The waits of the first in the line, the second, and so on without end.
+    /// Returns an infinite iterator over the estimated wait at each queue position, starting at the
+    /// head.
     pub fn line(self) -> impl Iterator<Item = Wait> {
         let ahead = (0_u32..).map(f64::from);
         ahead.scan(Wait::default(), move |wait, ahead| {
@@ -82,7 +89,7 @@ impl Pace {
     }
 }
 
-/// How long one in a line waits from now on.
+/// The distribution of the remaining wait at one queue position.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Wait {
     mean_ms: f64,
@@ -90,27 +97,27 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// The mean, in milliseconds.
+    /// Returns the mean wait in milliseconds.
     pub fn mean_ms(self) -> u64 {
         self.mean_ms.round() as u64
     }
 
-    /// Half wait no longer, in milliseconds.
+    /// Returns the median wait in milliseconds.
     pub fn p50_ms(self) -> u64 {
         self.percentile_ms(0.0)
     }
 
-    /// Four in five wait no longer, in milliseconds.
+    /// Returns the 80th percentile of the wait in milliseconds.
     pub fn p80_ms(self) -> u64 {
         self.percentile_ms(Z80)
     }
 
-    /// So many thousandths wait no longer, in milliseconds.
+    /// Returns the wait in milliseconds at the given quantile, expressed in thousandths.
     pub fn share_ms(self, permille: u32) -> u64 {
         self.percentile_ms(normal_percentile(f64::from(permille) / 1_000.0))
     }
 
-    /// `z` is the same percentile of the normal distribution.
+    /// Returns the wait in milliseconds at the percentile whose standard normal score is `z`.
     fn percentile_ms(self, z: f64) -> u64 {
         let ninth = self.variance / (self.mean_ms * self.mean_ms) / 9.0;
         let root = 1.0 - ninth + z * ninth.sqrt();
@@ -118,9 +125,11 @@ impl Wait {
     }
 }
 
-/// What so large a share of a standard normal distribution lies below, within 0.0005 (C. Hastings: "Approximations for Digital
-/// Computers", 1955, as formula 26.2.23 of M. Abramowitz, I. Stegun: "Handbook of Mathematical Functions", 1964). A share is
-/// taken as a thousandth at least and as 999 thousandths at most.
+/// Returns the standard normal quantile of `share`, accurate to 0.0005. `share` is clamped to the
+/// range 0.001 to 0.999.
+///
+/// Source: C. Hastings, "Approximations for Digital Computers", 1955, given as formula 26.2.23 in
+/// M. Abramowitz, I. Stegun, "Handbook of Mathematical Functions", 1964.
 fn normal_percentile(share: f64) -> f64 {
     let share = share.clamp(0.001, 0.999);
     let root = (-2.0 * share.min(1.0 - share).ln()).sqrt();
@@ -133,7 +142,7 @@ fn normal_percentile(share: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Ten slots, five minutes each.
+    /// The service rate of ten slots with a handle time of five minutes.
     const TEN: f64 = 10.0 / 300_000.0;
 
     fn seconds(ms: f64) -> u64 {
@@ -141,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_twelfth_of_a_patient_line_waits_as_the_erlang_distribution_says() {
+    fn wait_without_abandonment_matches_erlang_distribution() {
         let line = Pace {
             served: TEN,
             left: 0.0,
@@ -153,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn any_share_of_a_line_waits_as_long_as_the_distribution_says() {
+    fn arbitrary_quantiles_match_erlang_distribution() {
         let line = Pace {
             served: TEN,
             left: 0.0,
@@ -165,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_people_leave_is_a_shorter_one() {
+    fn abandonment_shortens_the_wait() {
         let line = Pace {
             served: TEN,
             left: 1.0 / 600_000.0,
@@ -175,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_in_line_is_within_two_hundredths_of_the_exponential_distribution() {
+    fn queue_head_is_within_two_percent_of_exponential_distribution() {
         let wait = Pace {
             served: 1.0 / 100_000.0,
             left: 0.0,
@@ -183,12 +192,12 @@ mod tests {
         let wait = wait.line().next().unwrap();
         for (found, exact) in [(wait.p50_ms(), 69_315.0), (wait.p80_ms(), 160_944.0)] {
             let off = (found as f64 / exact - 1.0).abs();
-            assert!(off < 0.02, "{found} for {exact}");
+            assert!(off < 0.02, "got {found}, expected {exact}");
         }
     }
 
     #[test]
-    fn a_line_that_has_seen_nothing_is_not_said_to_take_no_time() {
+    fn prior_stabilizes_estimates_from_little_data() {
         let new = Pace::new(0, Seen::default()).line().next().unwrap();
         assert_eq!(seconds(new.mean_ms), 300);
         let seen = Seen {
@@ -197,7 +206,7 @@ mod tests {
             ..Seen::default()
         };
         let known = Pace::new(2, seen).line().next().unwrap();
-        assert_eq!(seconds(known.mean_ms), 36, "72 s by two");
+        assert_eq!(seconds(known.mean_ms), 36, "72 s divided by two slots");
         let few_left = Seen {
             abandoned: 3,
             waited_ms: 35_000,
@@ -206,7 +215,7 @@ mod tests {
         let behind = Pace::new(1, few_left).line().nth(19).unwrap();
         assert!(
             behind.mean_ms > 1_800_000.0,
-            "three who left soon say little: {behind:?}"
+            "three quick abandonments should have little effect: {behind:?}"
         );
     }
 }

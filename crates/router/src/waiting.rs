@@ -1,7 +1,9 @@
-//! What of its cell's state a router needs at each look: who waits for anybody, and which claims are asked for.
-//! Promise: read anew only after an entry, or once other queues have somebody idle elsewhere; what time alone changes is true
-//! at each look.
-//! Not here: for which of it which cell is asked (`choice`).
+//! Caches what the router needs from the cell's state on each poll: the waiting conversations and
+//! the pending remote agent requests.
+//!
+//! The cache is rebuilt only after an entry is applied or when the set of queues with idle remote
+//! agents changes. Values that depend only on time are updated on every poll. `cell_selection`
+//! picks a cell for each conversation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,20 +17,21 @@ use crate::choice::{Kind, Report, Work};
 use crate::step::{Facts, UNDER_WAY_MAX, WAITING_MAX};
 use crate::widen::matters;
 
-/// What was read last.
+/// The cached view of a cell's waiting conversations.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
-    /// The entry after which that was.
+    /// The applied index at which the cache was built.
     read_at: Option<LogIndex>,
-    /// Queues for which another cell had somebody idle.
+    /// The queues for which another cell reported an idle agent.
     idle: Vec<QueueId>,
-    /// What waits for anybody, in the order of service.
+    /// The conversations waiting for any eligible agent, in service order.
     work: Vec<Work>,
-    /// The place of each, and what may change its worth.
+    /// The queue position data for each element of `work`, used to update its cost budget.
     places: Vec<Place>,
-    /// Of which kinds that is.
+    /// The categories that occur in `work`.
     kinds: BTreeSet<Kind>,
-    /// Claims without which somebody else could be asked, and since when each is asked for.
+    /// The pending requests that keep their conversation from trying another cell, with their start
+    /// times.
     claims: Vec<(OfferId, CellTime)>,
 }
 
@@ -36,13 +39,14 @@ pub(crate) struct Waiting {
 struct Place {
     key: LineKey,
     entered_at: CellTime,
-    /// So many of its queue wait before it. `None` where its worth does not go by that: it is no emergency, and nobody is idle
-    /// elsewhere, or costs anything.
+    /// The number of conversations ahead in the same queue. It is `None` if the cost budget is not
+    /// needed: the conversation is not an emergency, and either no remote agent is idle or remote
+    /// agents cost nothing.
     ahead: Option<usize>,
 }
 
 impl Waiting {
-    /// Sees to it that everything is as the state has it now.
+    /// Brings the cache up to date with the state and the current time.
     pub(crate) fn look(&mut self, facts: &Facts<'_>, reports: &BTreeMap<CellId, Report>) {
         let fresh = reports.values().filter(|told| told.is_fresh(facts.now_ms));
         let idle = fresh.flat_map(|told| told.idle.iter().filter(|(_, slots)| **slots > 0));
@@ -64,29 +68,30 @@ impl Waiting {
         }
     }
 
-    /// What waits for anybody, in the order of service.
+    /// Returns the conversations waiting for any eligible agent, in service order.
     pub(crate) fn work(&self) -> &[Work] {
         &self.work
     }
 
-    /// Whether another cell has said of late that somebody is idle there, for whatever work.
+    /// Returns true if another cell recently reported an idle agent for any work.
     pub(crate) fn is_anybody_idle(&self) -> bool {
         !self.idle.is_empty()
     }
 
-    /// Whether everybody who waits for anybody does so in the line of another cell, too.
+    /// Returns true if every waiting conversation is also queued in another cell.
     pub(crate) fn stands_elsewhere(&self) -> bool {
         self.work.iter().all(|work| work.in_line)
     }
 
-    /// Claims that have been asked for since this time or longer.
+    /// Returns the requests that have been pending since `then` or earlier.
     pub(crate) fn asked_before(&self, then: CellTime) -> impl Iterator<Item = OfferId> {
         let old = self.claims.iter().filter(move |(_, since)| *since <= then);
         old.map(|(offer, _)| *offer)
     }
 
-    /// Of each kind only the first are read: as many as may be claimed for where a cell has somebody idle for its queue, and
-    /// else as many as may wait in another line.
+    /// Rebuilds the cache from the first conversations of each category. If another cell has an
+    /// idle agent for the queue, it reads as many as may be requested in one poll. Otherwise it
+    /// reads as many as may be queued remotely.
     fn read(&mut self, state: &State, idle: &BTreeSet<&QueueId>) {
         let lines: Vec<_> = state.claimable().collect();
         let hopeful = lines.iter().filter(|((queue, ..), _)| idle.contains(queue));
@@ -127,8 +132,8 @@ impl Waiting {
                     waited_ms: 0,
                     in_line,
                 };
-                // The estimate is worth its work only where something depends on it: whether an emergency waits in other lines,
-                // or whether somebody who is idle is asked.
+                // Only compute the estimate if a decision depends on it: queuing an emergency
+                // remotely, or requesting an idle agent that has a cost.
                 let goes_by_it = found.urgency == Urgency::Emergency
                     || (is_hopeful && costs(state, &found.queue));
                 let place = Place {
@@ -147,8 +152,8 @@ impl Waiting {
         }
     }
 
-    /// About which kinds other cells are asked: what waits for anybody, that for which claims are asked for included, since
-    /// they may be refused.
+    /// Returns the categories to include in load queries. These cover the waiting conversations and
+    /// those with pending requests, which may still be refused.
     pub(crate) fn kinds(&self, facts: &Facts<'_>) -> Vec<Kind> {
         let mut kinds = self.kinds.clone();
         for due in facts.due {
@@ -161,21 +166,24 @@ impl Waiting {
     }
 }
 
-/// Whether it costs anything to be served by agents of another cell.
+/// Returns true if serving `queue` from another cell has a routing cost.
 fn costs(state: &State, queue: &QueueId) -> bool {
     let rules = state.plan().and_then(|plan| plan.queues.get(queue));
     rules.is_some_and(|rules| rules.has_costs())
 }
 
-/// How long one in a line, with so many ahead, is likely to wait for this site's agents, or has waited by now: however wrong
-/// the estimate is, nobody waits longer for it. Without an estimate there is nothing to wait for.
+/// Returns the cost budget of a conversation in milliseconds: its estimated wait for a local agent,
+/// or its wait so far if that is longer. This bounds the delay caused by a wrong estimate. Without
+/// an estimate the budget is unlimited.
 fn worth_ms(facts: &Facts<'_>, queue: &QueueId, (entered_at, ahead): (CellTime, usize)) -> u64 {
     let wait = (facts.pace)(queue).and_then(|pace| pace.line().nth(ahead));
     let waited_ms = facts.cell_now.since_ms(entered_at);
     wait.map_or(u64::MAX, |wait| wait.mean_ms().max(waited_ms))
 }
 
-/// Queues with steps are asked about however far back their customers stand: a line is as long as all its parts together.
+/// Returns categories for the queues with overflow steps that are not yet included. Overflow
+/// depends on a queue's total length across all cells, so these are queried regardless of their
+/// conversations' positions.
 fn widened(state: &State, kinds: &BTreeSet<Kind>) -> Vec<Kind> {
     let asked: BTreeSet<&QueueId> = kinds.iter().map(|kind| &kind.queue).collect();
     let Some((plan, channel)) = state
@@ -196,7 +204,7 @@ fn widened(state: &State, kinds: &BTreeSet<Kind>) -> Vec<Kind> {
     kinds.collect()
 }
 
-/// What is due to other cells, kept until an entry changes it.
+/// A cache of the messages that are due to other cells, valid until the next entry is applied.
 #[derive(Debug, Default)]
 pub struct Errands {
     read_at: Option<LogIndex>,
@@ -204,7 +212,9 @@ pub struct Errands {
 }
 
 impl Errands {
-    /// What is due after this entry. How long an agent has been silent changes without one: then it is read at each look.
+    /// Returns the messages that are due at index `applied`, calling `read` if the cache is stale.
+    /// Agent absence messages depend on the current time, so the cache is bypassed while there are
+    /// any.
     pub fn after(&mut self, applied: LogIndex, read: impl FnOnce() -> Vec<Due>) -> &[Due] {
         let mut due = self.due.iter();
         if self.read_at != Some(applied) || due.any(|due| matches!(due, Due::Away(..))) {

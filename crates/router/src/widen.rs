@@ -1,8 +1,12 @@
-//! How far queues are widened for everybody who waits in them, whatever the time that each has waited.
-//! Promise: decided from the floor plan, the cell's state, what customers are told and what other cells have told; a step
-//! that has begun early holds for a minute at least, and ends at another length or wait than it began; nobody waits for a step
-//! beside agents who may not serve them.
-//! Not here: steps that follow from one conversation's own wait (`domain`).
+//! Decides each queue's overflow level, which applies to all its conversations regardless of how
+//! long they have waited.
+//!
+//! The level depends on the routing configuration, the cell's state, the estimated wait time and
+//! other cells' load reports. A step that was triggered early stays active for at least a minute,
+//! and ends at a lower threshold than it started (hysteresis). A step is activated without delay if
+//! no staffed agent is eligible without it.
+//!
+//! Overflow based on a single conversation's wait is handled in `acd`.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +19,31 @@ use crate::choice::Report;
 use crate::step::{Facts, ROUND_MS};
 use crate::wait::Wait;
 
-/// Fewer steps hold no sooner than this after more have begun to, in milliseconds.
+/// Minimum time after raising the overflow level before it may be lowered, in milliseconds.
 const DWELL_MS: u64 = 60_000;
-/// Who is asked and tells nothing for so long has nobody, in milliseconds: a cell whose leader was lost has the next one within
-/// half of it.
+/// Time after which a cell that does not answer load queries is assumed to have no agents, in
+/// milliseconds. A failover takes at most half as long.
 const SILENT_MS: u64 = 10_000;
 
-/// A queue's line in one cell or in several.
+/// The length and staffing of a queue in one cell, or combined across several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Conversations in it.
+    /// The number of waiting conversations.
     pub(crate) waiting: u64,
-    /// With how many steps somebody is logged in who may serve it; `None` where nobody is.
+    /// The lowest overflow level at which an eligible agent is signed in, or `None` if there is no
+    /// such level.
     pub(crate) staffed_from: Option<u8>,
-    /// The same for somebody who takes work, now or after other work.
+    /// The lowest overflow level at which an eligible agent is accepting work, immediately or after
+    /// their current work.
     pub(crate) served_from: Option<u8>,
-    /// The class of the first in it; `None` where nobody waits.
+    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub(crate) urgency: Option<Urgency>,
-    /// How long that one has waited, in milliseconds.
+    /// The wait of the conversation at the head of the queue, in milliseconds.
     pub(crate) waited_ms: u64,
 }
 
 impl Line {
-    /// The line of which another cell has told.
+    /// Extracts the queue state from another cell's load report.
     pub(crate) fn of(room: Room) -> Self {
         Self {
             waiting: room.waiting.into(),
@@ -61,19 +67,20 @@ impl Line {
     }
 }
 
-/// What is seen of a queue.
+/// The inputs that determine a queue's overflow level.
 #[derive(Debug, Clone, Copy)]
 struct Seen {
-    /// At all sites.
+    /// The queue's state combined across all cells.
     line: Line,
-    /// How long whoever comes to it here is told to wait; `None` where nobody is there to serve it.
+    /// The estimated wait of the next customer to join the local queue, or `None` if no agent is
+    /// serving it.
     next: Option<Wait>,
-    /// The site of this cell is not well.
+    /// True if this cell's site is unhealthy.
     site_ails: bool,
 }
 
-/// How many steps are to hold for all, of which so many do: those that something has let begin early, and those without which
-/// nobody is there who may serve it.
+/// Returns the overflow level that should apply, given the `current` one. It covers every step
+/// whose trigger has fired and every step needed to reach a signed-in agent.
 fn steps(rules: &QueuePlan, held: u8, seen: Seen) -> u8 {
     let numbered = (1_u8..).zip(&rules.widen);
     let early =
@@ -82,7 +89,8 @@ fn steps(rules: &QueuePlan, held: u8, seen: Seen) -> u8 {
     early.max(seen.line.staffed_from.unwrap_or(0))
 }
 
-/// Whether something lets a step begin, or lets it hold on where it has.
+/// Returns true if a step's trigger fires. If the step is already active, the lower thresholds for
+/// staying active apply.
 fn is_early(rules: &QueuePlan, early: Early, holds: bool, seen: Seen) -> bool {
     let Seen { line, next, .. } = seen;
     let is_crowded = early.crowd.is_some_and(|crowd| match holds {
@@ -106,29 +114,32 @@ fn is_early(rules: &QueuePlan, early: Early, holds: bool, seen: Seen) -> bool {
     is_crowded || is_slow || is_below_target || (early.site_ails && seen.site_ails)
 }
 
-/// When queues were widened last.
+/// Tracks when each queue's overflow level was last raised, and which cells are unresponsive.
 #[derive(Debug, Default)]
 pub(crate) struct Widening {
-    /// Nothing is looked at before this time.
+    /// The monotonic time of the next check, in milliseconds.
     rests_until_ms: u64,
     since_ms: BTreeMap<QueueId, u64>,
-    /// Cells that are asked and have told nothing of late, with the time since when.
+    /// The queried cells that have no recent load report, with the time since which that has been
+    /// true.
     silent_since_ms: BTreeMap<CellId, u64>,
 }
 
-/// Whether it matters how far a queue is widened: somebody waits in it, or it is widened.
+/// Returns true if a queue has overflow steps and either has waiting conversations or is currently
+/// overflowing.
 pub(crate) fn matters(state: &State, queue: &QueueId, rules: &QueuePlan) -> bool {
     let held = || state.queue(queue).is_some_and(|record| record.widened > 0);
     !rules.widen.is_empty() && (state.waiting(queue) > 0 || held())
 }
 
 impl Widening {
-    /// Other cells are not asked any more: who tells nothing need not be silent.
+    /// Clears the unresponsive cells. Called when load queries stop, because a missing report then
+    /// does not indicate a failure.
     pub(crate) fn stand_by(&mut self) {
         self.silent_since_ms.clear();
     }
 
-    /// Notes who tells something.
+    /// Updates the set of cells that have no recent load report.
     fn listen(&mut self, facts: &Facts<'_>, reports: &BTreeMap<CellId, Report>) {
         let now_ms = facts.now_ms;
         let is_heard = |cell: &CellId| {
@@ -141,14 +152,15 @@ impl Widening {
         self.silent_since_ms = silent.map(|cell| (*cell, since_ms(cell))).collect();
     }
 
-    /// What another cell has told of a queue, or may have there; `None` where nobody answers for it.
+    /// Returns another cell's reported queue state. Without a report, assumes that the cell has
+    /// agents until it has been unresponsive for too long, and then returns `None`.
     fn told(&self, cell: CellId, report: Option<Line>, now_ms: u64) -> Option<Line> {
         let since_ms = self.silent_since_ms.get(&cell);
         let is_gone = since_ms.is_some_and(|ms| ms.saturating_add(SILENT_MS) <= now_ms);
         report.or_else(|| (!is_gone).then_some(UNKNOWN))
     }
 
-    /// What is to be logged now.
+    /// Returns the overflow changes to propose.
     pub(crate) fn look(
         &mut self,
         facts: &Facts<'_>,
@@ -181,7 +193,8 @@ impl Widening {
                 told.map_or(line, |told| line.beside(told))
             });
             let by_wait = rules.widen.iter().any(|step| step.early.goes_by_wait());
-            // Who waits for one agent alone waits beside free ones: whoever comes next does not wait.
+            // Conversations that wait for a specific agent can coexist with idle agents, in which
+            // case the next customer does not wait.
             let is_free = |channel| state.is_idle_for(queue, channel, held);
             let is_slow = by_wait && !plan.channels.keys().any(is_free);
             let pace = is_slow.then(|| (facts.pace)(queue)).flatten();
@@ -212,7 +225,8 @@ impl Widening {
         changed
     }
 
-    /// Steps without which nobody is there for customers who may be served at some sites alone, though somebody is for others.
+    /// Returns the extra overflow needed for customers with a residency restriction, who may have
+    /// no eligible agent even though other customers do.
     fn within_bounds(
         &self,
         facts: &Facts<'_>,
@@ -241,7 +255,7 @@ impl Widening {
     }
 }
 
-/// A cell that has told nothing for a moment may have somebody.
+/// The state assumed for a cell whose report is briefly missing: it may have eligible agents.
 const UNKNOWN: Line = Line {
     waiting: 0,
     staffed_from: Some(0),
@@ -268,7 +282,7 @@ mod tests {
     use super::*;
     use crate::wait::{Pace, Seen as Past};
 
-    /// Steps that begin with these crowds.
+    /// Returns a queue with one overflow step per element, each with the given queue depth trigger.
     fn crowds(crowds: &[Option<(u32, u32)>]) -> QueuePlan {
         let crowd = |&(waiting, until)| Crowd { waiting, until };
         rules(crowds.iter().map(|pair| Early {
@@ -277,7 +291,7 @@ mod tests {
         }))
     }
 
-    /// Steps that begin so.
+    /// Returns a queue with one overflow step per trigger.
     fn rules(early: impl IntoIterator<Item = Early>) -> QueuePlan {
         let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         let mut rules = plan.queues.into_values().next().unwrap();
@@ -298,7 +312,8 @@ mod tests {
         }
     }
 
-    /// Whoever comes has so many ahead, and ten agents take five minutes for each.
+    /// Returns inputs in which the next customer is behind `ahead` others, and ten agents have a
+    /// handle time of five minutes.
     fn behind(ahead: usize) -> Seen {
         let past = Past {
             handled: 995,
@@ -322,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_widens_its_queue_until_it_is_much_shorter() {
+    fn queue_depth_triggers_overflow_with_hysteresis() {
         let rules = crowds(&[Some((50, 30)), None, Some((100, 40))]);
         let held = |held, waiting| steps(&rules, held, seen(waiting, Some(0)));
         assert_eq!([held(0, 49), held(0, 50), held(0, 100)], [0, 1, 3]);
@@ -331,15 +346,15 @@ mod tests {
     }
 
     #[test]
-    fn steps_with_nobody_there_are_passed_over_as_long_as_somebody_is_at_a_later_one() {
+    fn unstaffed_steps_are_skipped_if_a_later_step_is_staffed() {
         let rules = crowds(&[None, None]);
         let held = |staffed_from| steps(&rules, 0, seen(1, staffed_from));
         assert_eq!([held(Some(0)), held(Some(2)), held(None)], [0, 2, 0]);
     }
 
-    /// Four in five of those who have eleven ahead wait 443 s at most (`wait`).
+    /// With eleven customers ahead, the 80th percentile of the wait is 443 s (see `ewt`).
     #[test]
-    fn a_long_wait_widens_its_queue_until_it_is_much_shorter() {
+    fn long_wait_triggers_overflow_with_hysteresis() {
         let long_wait = |from_s: u64, until_s: u64| Early {
             long_wait: Some(LongWait {
                 from_ms: from_s * 1_000,
@@ -357,11 +372,11 @@ mod tests {
             ],
             [1, 0]
         );
-        assert_eq!(steps(&of_443_s, 0, seen(11, None)), 0, "nobody is there");
+        assert_eq!(steps(&of_443_s, 0, seen(11, None)), 0, "the queue is unstaffed");
     }
 
     #[test]
-    fn a_line_below_its_target_widens_until_it_is_well_above() {
+    fn service_level_below_target_triggers_overflow_with_hysteresis() {
         let mut rules = rules([Early {
             below_target: true,
             ..Early::default()
@@ -385,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_at_the_site_widens_the_queues_that_say_so() {
+    fn unhealthy_site_triggers_overflow_where_configured() {
         let says_so = Early {
             site_ails: true,
             ..Early::default()
@@ -402,13 +417,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_several_cells_are_one() {
+    fn queue_states_of_several_cells_are_merged() {
         let both = line(20, None).beside(line(30, Some(1)));
         assert_eq!(both, line(50, Some(1)));
         assert_eq!(
             both.beside(UNKNOWN),
             line(50, Some(0)),
-            "who is silent may have somebody"
+            "an unresponsive cell may have agents"
         );
     }
 }

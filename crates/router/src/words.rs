@@ -1,6 +1,9 @@
-//! Rows of an intake table that go by what customers write and by what came before, and the phrases that teach intents.
-//! Promise: a plan without a fault here can be read by every node; nothing is learned where no row asks for it.
-//! Not here: when a message is read and what came before it (`api`, `rehearsal`), the rules and intents themselves (`triage`).
+//! Compiles and evaluates the intake rules that depend on a customer's first message or contact
+//! history, and trains the intent model.
+//!
+//! A routing configuration that passes validation here compiles on every node. No model is trained
+//! unless a rule uses an intent. `api` and `whatif` decide when to classify a message and load the
+//! history, and `classifier` implements the rules and the model.
 
 use domain::control::{PlanFault, PlanPath, PlanProblem};
 use domain::ids::Body;
@@ -8,27 +11,28 @@ use domain::plan::{FloorPlan, WordRule};
 pub use triage::Intents;
 use triage::{Contact, Past, Recent, Rule, RuleError, Rules, Text};
 
-/// The rows of a table that ask for words or for earlier conversations, compiled.
+/// The compiled intake rules that match on message text or earlier conversations.
 pub struct Reader {
-    /// The place of each in the table.
+    /// The index of each compiled rule in the intake table.
     rows: Vec<u32>,
     rules: Rules,
-    /// How far back they ask for earlier conversations, in milliseconds, if any does.
+    /// The longest history window that any rule uses, in milliseconds, or `None` if no rule uses
+    /// history.
     pub looks_back_ms: Option<u64>,
 }
 
-/// An earlier conversation of a customer.
+/// A summary of one of a customer's earlier conversations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Earlier {
-    /// What it was about.
+    /// The topics of the conversation.
     pub topics: Vec<String>,
-    /// How long ago it ended, in milliseconds.
+    /// The time since the conversation ended, in milliseconds.
     pub ended_ago_ms: u64,
 }
 
 impl Reader {
-    /// The rows of the table, by their places from 0, whose words a first message says and whose past the customer has. Without
-    /// `intents`, rows that ask for one fit nobody.
+    /// Returns the zero-based indexes of the intake rules that match the first message and the
+    /// customer's history. If `intents` is `None`, rules that require an intent never match.
     pub fn fitting(
         &self,
         first: Option<&Body>,
@@ -43,7 +47,7 @@ impl Reader {
             ended_ago_ms: past.ended_ago_ms,
         });
         let history: Vec<Past<'_>> = history.collect();
-        // What is sealed is for its readers alone.
+        // Encrypted messages can only be read by their recipients.
         let body = first.filter(|body| body.key_id == 0);
         let written = body.and_then(|body| std::str::from_utf8(&body.bytes).ok());
         let text = Text::read(written.unwrap_or_default());
@@ -64,10 +68,10 @@ fn asking(plan: &FloorPlan) -> impl Iterator<Item = (u32, &WordRule)> {
     asking.filter(|(_, words)| words.needs_reader())
 }
 
-/// Compiles the rows that ask for words; `None` where there is none.
+/// Compiles the intake rules that match on text or history. Returns `None` if there are none.
 ///
 /// # Errors
-/// The first keyword or pattern that cannot be read.
+/// Returns an error for the first invalid keyword or pattern.
 pub fn compile(plan: &FloorPlan) -> Result<Option<Reader>, PlanFault> {
     let rules = asking(plan).map(|(_, words)| Rule {
         keywords: words.keywords.clone(),
@@ -108,7 +112,7 @@ pub fn compile(plan: &FloorPlan) -> Result<Option<Reader>, PlanFault> {
     }
 }
 
-/// Phrases with their intents; none where no row asks for an intent.
+/// Returns the training data as pairs of intent and phrase. It is empty if no rule uses an intent.
 fn phrases(plan: &FloorPlan) -> impl Iterator<Item = (&str, &str)> {
     let asked = asking(plan).any(|(_, words)| !words.intents.is_empty());
     let intents = plan.intents.iter().filter(move |_| asked);
@@ -119,13 +123,13 @@ fn phrases(plan: &FloorPlan) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Learns the intents that rows ask for, which takes seconds for thousands of phrases; `None` where none does, and for a plan with
-/// a fault.
+/// Trains the intent model, which takes seconds for thousands of phrases. Returns `None` if no rule
+/// uses an intent or the phrases are invalid.
 pub fn learn(plan: &FloorPlan) -> Option<Intents> {
     Intents::train(phrases(plan)).ok()
 }
 
-/// Every fault of rows that ask for words, and of phrases.
+/// Returns the validation errors in the text-matching rules and the training phrases.
 pub(crate) fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let rows = compile(plan).err();
     let taught = phrases(plan).next().is_some();
@@ -151,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_phrases_that_cannot_be_read_are_told_where_they_stand() {
+    fn invalid_patterns_and_phrases_are_reported_with_their_path() {
         let with = |more: &str| {
             let text =
                 wire::floor::SAMPLE.replacen("[[intake]]", &format!("{more}\n\n[[intake]]"), 1);
@@ -171,9 +175,9 @@ mod tests {
             "{found:?}"
         );
         let found = row("intents = [\"refund\"]");
-        assert_eq!(found, ["intake[0].intents: there is no intent \"refund\""]);
+        assert_eq!(found, ["intake[0].intents: unknown intent \"refund\""]);
         let one = "[intent.refund]\nphrases = [\"money back\"]\n\n[[intake]]\nintents = [\"refund\"]\nqueue = \"account-en\"";
         let found = with(one);
-        assert!(found[0].starts_with("intent: 1 intents"), "{found:?}");
+        assert!(found[0].starts_with("intent: found 1 intents"), "{found:?}");
     }
 }

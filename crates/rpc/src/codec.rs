@@ -1,6 +1,7 @@
-//! How messages of the public API are encoded on a stream.
-//! Promise: an idle stream holds no buffer that is made for many messages; large ones get what they need.
-//! Not here: limits of messages (`api`).
+//! A protobuf codec with small buffers for the public API.
+//!
+//! An idle stream holds almost no buffer memory, and buffers grow as needed for large messages.
+//! Message size limits are set in `api`.
 
 use std::marker::PhantomData;
 
@@ -9,15 +10,16 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstCodec;
 
-/// Bytes that each direction of a stream holds from its beginning; tonic takes 8 KiB, of which ten
-/// thousand idle customers would hold 160 MiB. What is read lets its buffer grow once, and what is
-/// written says beforehand how long it is.
+/// Initial buffer size for each direction of a stream.
+///
+/// tonic's default of 8 KiB would use 160 MiB for 10,000 idle customers. The read buffer grows once
+/// to fit a message, and the encoder reserves each message's exact length.
 const BUFFER_BYTES: usize = 64;
-/// Messages that are ready are gathered up to so many bytes before they are handed to the connection,
-/// as tonic does.
+/// Ready messages are batched up to this many bytes before they are passed to the connection.
+/// Matches tonic's default.
 const GATHERED_BYTES: usize = 32 * 1024;
 
-/// Prost's encoding with small buffers.
+/// A prost codec that starts with small buffers.
 #[derive(Debug)]
 pub struct SmallBuffers<T, U>(PhantomData<(T, U)>);
 
@@ -46,7 +48,7 @@ where
     }
 }
 
-/// Writes a message into room of its own length.
+/// An encoder that reserves exactly the encoded length of each message.
 #[derive(Debug)]
 pub struct Exact<T>(PhantomData<T>);
 

@@ -1,9 +1,11 @@
-//! gRPC clients and servers generated from `proto/`, over the messages of `pb`.
-//! Promise: generated code, and how much a stream buffers.
-//! Not here: limits, retries and checks (`client`, `api`, `node`).
+//! gRPC clients and servers generated from `proto/`.
+//!
+//! The message types come from `proto-api` and `proto-internal`. The only handwritten code is
+//! `codec`, which controls how much memory a stream buffers. Limits, retries and validation are in
+//! `client`, `api` and `server`.
 #![allow(
     missing_docs,
-    reason = "generated from schemas that carry the comments"
+    reason = "generated code; the comments are in the schemas"
 )]
 #![allow(clippy::all, reason = "generated code")]
 
@@ -17,7 +19,7 @@ pub mod api {
     }
 }
 
-/// Services that a company implements.
+/// Hook services, which the deploying company implements.
 pub mod hook {
     /// Version 1 of the hooks.
     pub mod v1 {
@@ -25,7 +27,7 @@ pub mod hook {
     }
 }
 
-/// Services between nodes.
+/// Services that nodes call on each other.
 pub mod raft {
     /// Version 1 of the peer protocol.
     pub mod v1 {

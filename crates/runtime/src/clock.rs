@@ -1,9 +1,11 @@
-//! Wall time as a seam.
-//! Promise: nothing reads the machine's wall clock except through [`WallClock`].
-//! Not here: monotonic time, which is `tokio::time` alone.
+//! The wall clock abstraction.
+//!
+//! All code reads the wall clock through [`WallClock`]. Monotonic time always comes from
+//! `tokio::time`.
 
-/// The wall clock of one node. May step in either direction; no decision compares two of them.
+/// A node's wall clock. It can jump in either direction, so no decision may compare the clocks of
+/// two nodes.
 pub trait WallClock: Send + Sync + 'static {
-    /// Milliseconds since 1970-01-01 00:00 UTC.
+    /// Returns the milliseconds since 1970-01-01 00:00 UTC.
     fn now_ms(&self) -> u64;
 }

@@ -1,6 +1,7 @@
-//! Work for a processor, off the lanes.
-//! Promise: at most [`WAITING_JOBS_MAX`] jobs wait; a panic of a job is raised where it is awaited.
-//! Not here: anything that waits for a disk, a peer or a clock.
+//! A thread pool for CPU-bound work, separate from the async executors.
+//!
+//! At most [`QUEUED_JOBS_MAX`] jobs are queued. If a job panics, the panic resumes in the task that
+//! awaits it. Jobs should not wait for disks, peers or timers.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -10,13 +11,13 @@ use std::{io, thread};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Jobs queued or running in one pool: one snapshot's encoding and some tens of small jobs. Full
-/// means that the caller waits.
+/// Maximum number of queued or running jobs per pool, enough for one snapshot and tens of small
+/// jobs. Callers wait when the pool is full.
 const WAITING_JOBS_MAX: usize = 64;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A place to run long computations. Cheap to clone.
+/// Runs long computations without blocking an async executor. Cheap to clone.
 #[derive(Clone)]
 pub struct Compute {
     pool: Option<Arc<Pool>>,
@@ -28,7 +29,7 @@ struct Pool {
 }
 
 impl Compute {
-    /// A pool of `threads` threads (at least one), which end when the last clone is dropped.
+    /// Starts a pool of `threads` threads (at least one). They exit when the last clone is dropped.
     #[allow(clippy::disallowed_methods, reason = "the pool owns its threads")]
     pub fn threads(threads: usize) -> io::Result<Self> {
         let (jobs, queue) = mpsc::sync_channel::<Job>(WAITING_JOBS_MAX);
@@ -45,13 +46,14 @@ impl Compute {
         })
     }
 
-    /// Runs each job where it is awaited: tests and the simulation, which own every thread.
+    /// Creates a `Compute` that runs each job in the awaiting task. Used by tests and the
+    /// simulation, which must control every thread.
     pub fn inline() -> Self {
         Self { pool: None }
     }
 
-    /// Runs `job` and gives its value. A panic of the job is raised in the caller. A job whose
-    /// future is dropped still runs once queued.
+    /// Runs `job` and returns its result. If the job panics, the panic resumes in the caller. Once
+    /// queued, a job runs even if its future is dropped.
     pub fn run<T, F>(&self, job: F) -> impl Future<Output = T> + Send + 'static
     where
         T: Send + 'static,
@@ -81,15 +83,15 @@ impl Pool {
             .expect("the semaphore is never closed");
         let (reply, answer) = oneshot::channel();
         let guarded = Box::new(move || {
-            // Nobody may be waiting any more; the job's value is then dropped.
+            // If the caller has stopped waiting, the result is dropped.
             let _ = reply.send(catch_unwind(AssertUnwindSafe(job)));
             drop(room);
         });
-        // Never blocks: the semaphore lets in no more than the channel holds.
+        // This never blocks, because the semaphore admits no more jobs than the channel can hold.
         self.jobs
             .send(guarded)
-            .expect("threads live as long as the pool");
-        match answer.await.expect("a guarded job always answers") {
+            .expect("worker threads live as long as the pool");
+        match answer.await.expect("a job always sends a result, even if it panics") {
             Ok(value) => value,
             Err(panic) => resume_unwind(panic),
         }
@@ -98,7 +100,8 @@ impl Pool {
 
 fn work(queue: &Mutex<mpsc::Receiver<Job>>) {
     loop {
-        // Waiting under the lock is meant: one idle thread waits for the queue, the others for it.
+        // Blocking while holding the lock is intentional: one idle thread waits on the queue and
+        // the others wait on the lock.
         let job = queue.lock().recv();
         match job {
             Ok(job) => job(),
@@ -112,13 +115,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_pool_and_an_inline_compute_give_the_same_value() {
+    async fn pool_and_inline_compute_return_the_same_result() {
         assert_eq!(Compute::inline().run(|| 6 * 7).await, 42);
         assert_eq!(Compute::threads(2).unwrap().run(|| 6 * 7).await, 42);
     }
 
     #[tokio::test]
-    async fn a_pool_outlives_a_panicking_job() {
+    async fn pool_survives_a_panicking_job() {
         let compute = Compute::threads(1).unwrap();
         let job = AssertUnwindSafe(compute.run(|| panic!("bad job")));
         let ended: Result<(), _> = futures::FutureExt::catch_unwind(job).await;

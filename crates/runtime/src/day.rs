@@ -1,28 +1,32 @@
-//! UTC days, as files are named by them and people write them.
-//! Promise: a day's text names that day alone; what is no such text is no day.
-//! Not here: which files have a day in their name (`store`), times of the day (`cli`).
+//! Conversions between UTC day numbers (days since 1970-01-01) and `YYYY-MM-DD` text.
+//!
+//! Each day has exactly one text form, and parsing rejects any other text. The `storage` crate uses
+//! these dates in file names. Times of day are formatted in `cli`.
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The UTC day of a wall time; `None` from the year 2149 on.
+/// Returns the UTC day that contains `wall_ms` (Unix time in milliseconds), or `None` if the day
+/// number overflows a `u16`, which happens in 2149.
 pub fn day_of(wall_ms: u64) -> Option<u16> {
     u16::try_from(wall_ms / DAY_MS).ok()
 }
 
-/// The day as `YYYY-MM-DD`.
+/// Formats `day` as `YYYY-MM-DD`.
 pub fn text_of(day: u16) -> String {
     let (year, month, day) = date_of(day);
     format!("{year:04}-{month:02}-{day:02}")
 }
 
-/// The day that a text names.
+/// Parses a `YYYY-MM-DD` date into a day number. Returns `None` if the text is not a valid date in
+/// exactly that format.
 pub fn named(text: &str) -> Option<u16> {
     let mut parts = text.splitn(3, '-').map(|part| part.parse::<u32>().ok());
     let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
     day_of_date(year, month, day).filter(|day| text_of(*day) == text)
 }
 
-/// Year, month and day of the month, by the calendar's cycle of 400 years that begins in March.
+/// Converts a day number to (year, month, day of month), using the 400-year Gregorian cycle with
+/// years starting in March.
 fn date_of(day: u16) -> (u32, u32, u32) {
     let days = u32::from(day) + 719_468;
     let (era, of_era) = (days / 146_097, days % 146_097);
@@ -38,7 +42,8 @@ fn date_of(day: u16) -> (u32, u32, u32) {
     (400 * era + year_of_era + u32::from(month <= 2), month, day)
 }
 
-/// The inverse of [`date_of`]; a date that is none gives some day, whose text then differs.
+/// Converts a date to a day number; the inverse of [`date_of`]. An invalid date such as February 30
+/// maps to a different day, which the caller detects by formatting the result.
 fn day_of_date(year: u32, month: u32, day: u32) -> Option<u16> {
     let year = year.checked_sub(u32::from(month <= 2))?;
     let (era, year_of_era) = (year / 400, year % 400);
@@ -54,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_is_found_by_its_text_and_what_is_none_is_not() {
+    fn days_round_trip_and_invalid_dates_are_rejected() {
         for (day, text) in [
             (0, "1970-01-01"),
             (11_016, "2000-02-29"),

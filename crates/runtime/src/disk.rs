@@ -1,7 +1,8 @@
-//! The disk as a seam.
-//! Promise: operations on files of one [`DiskLane`] take effect in the order in which they were first
-//! polled; nothing written is durable before a sync has returned; errors name operation and path.
-//! Not here: formats and checksums (`store`).
+//! The file system abstraction.
+//!
+//! Operations on files in the same [`DiskQueue`] take effect in the order in which they were first
+//! polled. Written data is not durable until a sync returns. Errors include the operation and the
+//! path. File formats and checksums are in `storage`.
 
 use std::any::Any;
 use std::fmt;
@@ -12,112 +13,112 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-/// Whether `open` expects the file to be there.
+/// Whether `open` creates the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Create {
-    /// It must exist.
+    /// The file must already exist.
     Never,
-    /// It is made, empty, if it does not exist.
+    /// An empty file is created if none exists.
     IfMissing,
-    /// It must not exist.
+    /// The file is created and must not already exist.
     New,
 }
 
-/// Which queue a file's operations stand in.
+/// The queue that runs a file's operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskLane {
-    /// The commit path of the log. Nothing slow may stand before it.
+    /// The write-ahead log's commit path. Slow operations must not use this queue.
     Commit,
-    /// All else: snapshots, reads, preparing segments.
+    /// Everything else, such as snapshots, reads and segment preallocation.
     Bulk,
 }
 
-/// How a file is opened; always for reading and writing.
+/// Options for opening a file. Files are always opened for both reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Open {
-    /// What to do about a missing file.
+    /// Whether to create the file.
     pub create: Create,
-    /// The queue of its operations.
+    /// The queue that runs the file's operations.
     pub lane: DiskLane,
 }
 
-/// One durable write, see [`DiskFile::commit`].
+/// A durable write. See [`DiskFile::commit`].
 #[derive(Clone, Debug)]
 pub struct Commit {
-    /// Where `bytes` go, in bytes from the start of the file.
+    /// The file offset at which to write `bytes`.
     pub offset: u64,
-    /// What is durable when the commit returns.
+    /// The data, which is durable when the commit returns.
     pub bytes: Bytes,
-    /// Written behind `bytes` after the sync, without a sync of its own and without being waited for.
-    /// Should that write fail, the next operation on the file fails.
+    /// Data written directly after `bytes` once the sync completes. It is neither synced nor
+    /// awaited. If writing it fails, the next operation on the file fails.
     pub trailer: Bytes,
 }
 
-/// Files and directories.
+/// A file system.
 #[async_trait]
 pub trait Disk: Send + Sync + 'static {
-    /// Makes `dir` and its parents, if missing; durable when it returns.
+    /// Creates `dir` and any missing parents. They are durable when this returns.
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Opens a file.
     async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file, replacing `to`; durable after `sync_dir`.
+    /// Renames a file, replacing `to` if it exists. The rename is durable after `sync_dir`.
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file; open handles go on. Durable after `sync_dir`.
+    /// Removes a file. Open handles remain usable. The removal is durable after `sync_dir`.
     async fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// The names of the files in `dir`, sorted; directories are left out.
+    /// Returns the sorted names of the files in `dir`, excluding directories.
     async fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// The names of the directories in `dir`, sorted.
+    /// Returns the sorted names of the directories in `dir`.
     async fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// Makes creations, renames and removals in `dir` durable.
     async fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Bytes that may still be written below `dir`.
+    /// Returns the free space, in bytes, on the volume that contains `dir`.
     async fn free_space(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Locks the file at `path`, made if missing, against every other process and caller. Fails with
-    /// `WouldBlock` when it is held.
+    /// Takes an exclusive lock on the file at `path`, creating it if necessary. Fails with
+    /// `WouldBlock` if any process or caller already holds the lock.
     async fn lock(&self, path: &Path) -> io::Result<DiskLock>;
 }
 
 /// An open file. Dropping it closes it.
 #[allow(
     clippy::len_without_is_empty,
-    reason = "asking for the length is an operation of the disk"
+    reason = "reading the length is a disk operation"
 )]
 #[async_trait]
 pub trait DiskFile: Send + Sync + 'static {
-    /// Writes `bytes` at `offset`; the file grows as needed.
+    /// Writes `bytes` at `offset`, extending the file if necessary.
     async fn write_at(&self, offset: u64, bytes: Bytes) -> io::Result<()>;
 
-    /// Writes and syncs as one operation of the disk's thread.
+    /// Writes and syncs in a single operation on the disk thread.
     async fn commit(&self, commit: Commit) -> io::Result<()>;
 
-    /// Up to `len` bytes from `offset`; fewer only at the end of the file.
+    /// Reads up to `len` bytes at `offset`. Returns fewer only at the end of the file.
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes>;
 
-    /// Cuts or extends (with zeros) the file to `len` bytes.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     async fn truncate(&self, len: u64) -> io::Result<()>;
 
-    /// Makes all that was written to this file durable.
+    /// Makes all previous writes to this file durable.
     async fn sync(&self) -> io::Result<()>;
 
-    /// The file's length in bytes.
+    /// Returns the file's length in bytes.
     async fn len(&self) -> io::Result<u64>;
 }
 
-/// A lock held until dropped.
+/// A file lock that is released when dropped.
 pub struct DiskLock {
     _held: Box<dyn Any + Send + Sync>,
 }
 
 impl DiskLock {
-    /// A lock that ends when `held` is dropped.
+    /// Wraps `guard`, which must release the lock when it is dropped.
     pub fn new(held: impl Any + Send + Sync) -> Self {
         Self {
             _held: Box::new(held),
@@ -131,7 +132,7 @@ impl fmt::Debug for DiskLock {
     }
 }
 
-/// The same error with operation and path in its text; its kind stays.
+/// Adds the operation and path to an error's message, preserving its kind.
 pub(crate) fn named(error: io::Error, operation: &str, path: &Path) -> io::Error {
     io::Error::new(
         error.kind(),

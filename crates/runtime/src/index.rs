@@ -1,36 +1,37 @@
-//! An index beside the files of a node, as a library keeps it that has files and threads of its own.
-//! Promise: nothing of it is needed: whatever is in it can be built anew.
-//! Not here: the library and what is kept in it (`store`), an index in memory (`memory`).
+//! The abstraction for an on-disk index managed by a library with its own files and threads.
+//!
+//! An index holds only derived data and can always be rebuilt from the node's files. The production
+//! implementation is in `storage`, and an in-memory one is in `memory`.
 
 use std::io;
 use std::path::Path;
 
 use crate::Compute;
 
-/// A key and its new value; `None` removes it.
+/// A key and its new value, or `None` to remove the key.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// What is wrong with an index. Whatever it is, the index is set aside and built anew.
+/// An index failure. Every kind of failure is handled by moving the index aside and rebuilding it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexFault {
-    /// It reported an error.
-    #[error("it reports an error: {0}")]
+    /// The index library returned an error.
+    #[error("the index returned an error: {0}")]
     Failed(String),
-    /// It panicked.
-    #[error("it panicked")]
+    /// The index library panicked.
+    #[error("the index panicked")]
     Panicked,
-    /// A call has not returned.
-    #[error("a call does not return")]
+    /// A call to the index library did not return in time.
+    #[error("an index call timed out")]
     Hung,
-    /// A page is missing or damaged, unless the file has changed in between.
+    /// An index page is missing or corrupt, or the indexed file changed during the lookup.
     #[error("{what}")]
     Page {
-        /// The file.
+        /// The number of the file that the page indexes.
         file: u64,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
 }
@@ -41,41 +42,42 @@ impl From<IndexFault> for io::Error {
     }
 }
 
-/// An ordered map of bytes. Every call may block.
+/// An ordered map with byte keys and values. Every method may block.
 pub trait Index: Send {
-    /// The last pair whose key lies in `low..=high`.
+    /// Returns the pair with the greatest key in `low..=high`.
     fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<Pair>, IndexFault>;
 
-    /// All pairs whose keys begin with `prefix`, in order.
+    /// Calls `visit` for every pair whose key starts with `prefix`, in key order.
     fn each(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), IndexFault>;
 
-    /// Makes all changes or none.
+    /// Applies all of `changes` atomically.
     fn write(&mut self, changes: Vec<Change>) -> Result<(), IndexFault>;
 
-    /// Writes out what is in memory, so that less is to be built after a restart.
+    /// Writes buffered changes to disk, so that less needs to be rebuilt after a restart.
     fn flush(&mut self) -> Result<(), IndexFault>;
 
-    /// Whether its files are still there.
+    /// Verifies that the index's files still exist.
     fn check(&self) -> Result<(), IndexFault>;
 
-    /// Bytes on disk.
+    /// Returns the index's size on disk in bytes.
     fn bytes(&self) -> u64;
 }
 
-/// Opens indexes of one kind.
+/// Opens indexes of one implementation.
 pub trait OpenIndex: Send + Sync + 'static {
-    /// Opens the index below `dir`, made if missing.
+    /// Opens the index in `dir`, creating it if necessary.
     fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexFault>;
 
-    /// Moves the index below `dir` away, if there is one, and removes older ones so moved.
+    /// Moves the index in `dir` aside, if there is one, and deletes any that were moved aside
+    /// earlier.
     fn set_aside(&self, dir: &Path) -> Result<(), IndexFault>;
 
-    /// Free bytes of the disk below which nothing is written into an index.
+    /// Returns the minimum free disk space, in bytes, required for writing to an index.
     fn room_bytes(&self) -> u64 {
         0
     }
 
-    /// Where its blocking calls run. Each opened index gets its own, so that one that hangs holds up
-    /// nothing else.
+    /// Returns a pool for an index's blocking calls. Each index gets its own, so a hung index
+    /// blocks nothing else.
     fn compute(&self) -> io::Result<Compute>;
 }

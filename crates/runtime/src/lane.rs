@@ -1,7 +1,9 @@
-//! Lanes: the only places where a task is spawned.
-//! Promise: a panic of any task is logged with the names of lane and task, also when nobody awaits it; what a
-//! task logs stands in the lane's span, so that several nodes of one process are told apart.
-//! Not here: building the runtimes (`real`), restarting tasks (their owners do, told by `supervise`).
+//! Named executors, through which every task is spawned.
+//!
+//! A task's panic is logged with the executor and task names, even if the task is never awaited.
+//! Tasks log within the executor's tracing span, which distinguishes nodes that share a process.
+//! The `real` module builds the runtimes. Owners restart their own tasks, using `supervise` to
+//! detect panics.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -13,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::{Instrument, Span};
 
-/// A spawner with a name.
+/// A named handle for spawning tasks on a Tokio runtime.
 #[derive(Clone, Debug)]
 pub struct Lane {
     name: &'static str,
@@ -22,7 +24,7 @@ pub struct Lane {
 }
 
 impl Lane {
-    /// A lane whose tasks run on the runtime of `handle`.
+    /// Creates an executor that spawns tasks on the runtime of `handle`.
     pub fn new(name: &'static str, handle: Handle) -> Self {
         Self {
             name,
@@ -31,8 +33,8 @@ impl Lane {
         }
     }
 
-    /// The same lane for a node that shares its process with others: what its tasks log stands in
-    /// `place`. A process of one node needs none and pays for none.
+    /// Returns a copy of this executor whose tasks log within `span`. This identifies a node that
+    /// shares its process with others. A single-node process needs no span and avoids the overhead.
     #[must_use]
     pub fn within(&self, place: Span) -> Self {
         Self {
@@ -41,25 +43,26 @@ impl Lane {
         }
     }
 
-    /// Where the lane's tasks log, for what a library runs beside the lane.
+    /// Returns the span that this executor's tasks log within, for use by tasks that libraries
+    /// spawn directly.
     pub fn place(&self) -> &Span {
         &self.place
     }
 
-    /// The name given at construction.
+    /// Returns the executor's name.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// The runtime behind the lane, for libraries that ask for one.
+    /// Returns the underlying Tokio runtime handle, for libraries that require one.
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Starts `future`. Dropping the returned task does not stop it.
+    /// Spawns `future`. Dropping the returned task does not stop it.
     #[allow(
         clippy::disallowed_methods,
-        reason = "the one place where a task is spawned"
+        reason = "all tasks are spawned through this method"
     )]
     pub fn spawn<T, F>(&self, name: &'static str, future: F) -> Task<T>
     where
@@ -68,7 +71,7 @@ impl Lane {
     {
         let lane = self.name;
         let guarded = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
-            // What it said may be what somebody wrote: it goes no further.
+            // Discard the panic message, because it may contain customer data.
             ended.map_err(|_said| {
                 tracing::error!(lane, task = name, "a task panicked");
                 TaskEnd::Panicked
@@ -80,10 +83,10 @@ impl Lane {
     }
 }
 
-/// Why a task gave no value.
+/// The reason that a task ended without a result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TaskEnd {
-    /// The task panicked; the log has named the line.
+    /// The task panicked. The source location has been logged.
     #[error("the task panicked")]
     Panicked,
     /// The task was aborted, or its runtime has shut down.
@@ -91,7 +94,8 @@ pub enum TaskEnd {
     Aborted,
 }
 
-/// A running task. Await it for its value; drop or [`Task::detach`] it to let it run on.
+/// A handle to a running task. Await it for the result, or drop or [`Task::detach`] it to leave it
+/// running.
 #[must_use = "await the task, detach it, or bind it to a guard"]
 #[derive(Debug)]
 pub struct Task<T> {
@@ -99,20 +103,20 @@ pub struct Task<T> {
 }
 
 impl<T> Task<T> {
-    /// Stops the task at its next await.
+    /// Cancels the task at its next await point.
     pub fn abort(&self) {
         self.join.abort();
     }
 
-    /// Whether the task has ended, in whichever way.
+    /// Returns true if the task has completed, panicked or been aborted.
     pub fn is_finished(&self) -> bool {
         self.join.is_finished()
     }
 
-    /// Lets the task run on by itself.
+    /// Leaves the task running in the background.
     pub fn detach(self) {}
 
-    /// Binds the task's life to the returned guard.
+    /// Returns a guard that aborts the task when dropped.
     pub fn abort_on_drop(self) -> AbortOnDrop<T> {
         AbortOnDrop { task: self }
     }
@@ -158,12 +162,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_gives_its_value() {
+    async fn task_returns_its_result() {
         assert_eq!(lane().spawn("sum", async { 1 + 1 }).await, Ok(2));
     }
 
     #[tokio::test]
-    async fn a_panic_is_an_end_and_what_it_said_goes_no_further() {
+    async fn panic_is_reported_without_its_message() {
         let task = lane().spawn("broken", async { panic!("out of {}", "order") });
         let ended: Result<(), TaskEnd> = task.await;
         assert_eq!(ended, Err(TaskEnd::Panicked));

@@ -1,7 +1,12 @@
-//! The only clock, source of randomness, spawner, network and disk of a node.
-//! Promise: a node built on an [`Env`] touches the outside through it alone, so that the same node
-//! runs in production, in tests and in the simulation.
-//! Not here: what is sent or stored (`rpc`, `raft`, `store`).
+//! A node's interface to the platform: clock, randomness, tasks, network and disk.
+//!
+//! A node reaches the outside world only through an [`Env`], so the same code runs in production,
+//! in tests and in the simulation. The `real` module provides the production implementations, and
+//! `memory` provides deterministic in-memory ones.
+//!
+//! The crate also contains small utilities that the other crates share, such as bounded mailboxes,
+//! cancellation, metrics and tracing. Protocols and file formats are in `grpc`, `raft` and
+//! `storage`.
 
 mod clock;
 mod compute;
@@ -41,33 +46,34 @@ pub use trace::Tracer;
 pub use usage::Usage;
 pub use watched::changed;
 
-/// All that a node may use of the outside. Cheap to clone; handed down from `node`.
+/// All platform services available to a node. Cheap to clone, and passed to each component at
+/// startup.
 #[derive(Clone)]
 pub struct Env {
-    /// Wall time, for display and calendars only; durations come from `tokio::time`.
+    /// The wall clock, used only for display and calendars. Durations come from `tokio::time`.
     pub clock: Arc<dyn WallClock>,
-    /// The node's one generator.
+    /// The node's only random number generator.
     pub random: Random,
-    /// Tasks of consensus, log and peers; never starved by clients.
+    /// The executor for consensus, log and peer tasks. Client load cannot starve it.
     pub raft: Lane,
-    /// Tasks of clients, conversations and everything else.
+    /// The executor for clients, conversations and all other tasks.
     pub edge: Lane,
-    /// Work for a processor off both lanes: encoding, hashing, compression.
+    /// The thread pool for CPU-bound work such as serialization, hashing and compression.
     pub compute: Compute,
-    /// Listening and dialling.
+    /// The network, for listening and dialing.
     pub network: Arc<dyn Network>,
-    /// Files.
+    /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// Indexes beside the files.
+    /// Opens the indexes over the node's files.
     pub indexes: Arc<dyn index::OpenIndex>,
-    /// What the process uses of its machine, to be shown.
+    /// The process's resource usage, for reporting.
     pub usage: Arc<dyn Usage>,
-    /// Makes spans of requests that are traced; off unless the node exports them.
+    /// Creates spans for traced requests. Disabled unless the node exports traces.
     pub tracer: Tracer,
 }
 
 impl Env {
-    /// The same for one of several nodes of a process: what its tasks log stands in `place`.
+    /// Makes tasks on both executors log within `span`, to distinguish nodes that share a process.
     #[must_use]
     pub fn within(mut self, place: &tracing::Span) -> Self {
         self.raft = self.raft.within(place.clone());

@@ -1,7 +1,8 @@
-//! Bounded mailboxes between tasks.
-//! Promise: never more than the bound waits; a full mailbox is the sender's to see; an empty one holds next
-//! to nothing, so that ten thousands of idle streams and conversations can each have theirs.
-//! Not here: broadcast and watched values (`tokio::sync`).
+//! Bounded multi-producer, single-consumer channels with a small idle footprint.
+//!
+//! A mailbox never queues more than its bound, and senders observe when it is full. An empty
+//! mailbox uses almost no memory, so tens of thousands of idle streams and conversations can each
+//! have one. Use `tokio::sync` for broadcast and watch channels.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -14,12 +15,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::task::coop::poll_proceed;
 
-/// Messages for which an emptied mailbox keeps room: what an idle one gets now and then. The room for a burst
-/// is given back with its last message.
+/// The queue capacity that an empty mailbox retains, enough for occasional messages. A larger
+/// allocation is freed when the last message of a burst is received.
 const KEPT_SLOTS: usize = 8;
 
-/// A mailbox that holds at most `bound` messages (at least one). The name appears in errors and
-/// metrics.
+/// Creates a mailbox that holds at most `bound` messages (at least one). The name appears in errors
+/// and metrics.
 pub fn bounded<T>(name: &'static str, bound: usize) -> (Sender<T>, Receiver<T>) {
     let bound = bound.clamp(1, Semaphore::MAX_PERMITS);
     let shared = Arc::new(Shared {
@@ -40,18 +41,18 @@ pub fn bounded<T>(name: &'static str, bound: usize) -> (Sender<T>, Receiver<T>) 
     (sender, Receiver { shared })
 }
 
-/// Why a message was not taken; it is handed back.
+/// An error sending a message. It contains the unsent message.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError<T> {
-    /// The bound is reached.
+    /// The mailbox is at capacity.
     #[error("the mailbox is full")]
     Full(T),
-    /// The receiver is gone.
+    /// The receiver was closed or dropped.
     #[error("the mailbox is closed")]
     Closed(T),
 }
 
-/// The mailbox is closed: its receiver is gone.
+/// The error returned when the receiver was closed or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the mailbox {name} is closed")]
 pub struct Closed {
@@ -59,15 +60,16 @@ pub struct Closed {
     pub name: &'static str,
 }
 
-/// What both sides hold. A queue of `tokio` takes a kilobyte before anything is in it: a block of 32 places
-/// and room against false sharing.
+/// State shared by the senders and the receiver. By comparison, an empty Tokio channel uses a
+/// kilobyte, for a block of 32 slots and cache-line padding.
 #[derive(Debug)]
 struct Shared<T> {
     name: &'static str,
     bound: usize,
-    /// A permit for each place; whoever takes one out of here fills the place or gives it back.
+    /// One permit per free slot. A sender that takes a permit must fill the slot or return the
+    /// permit.
     room: Semaphore,
-    /// Told once, when no more messages are taken.
+    /// Notified when the mailbox stops accepting messages.
     gone: Notify,
     state: Mutex<State<T>>,
 }
@@ -80,14 +82,14 @@ struct State<T> {
     end: End,
 }
 
-/// What the receiver still takes.
+/// The state of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Everything.
+    /// The receiver accepts all messages.
     Open,
-    /// What waits, and what comes into places that were kept before.
+    /// The receiver gets only queued messages and those sent with existing permits.
     Closed,
-    /// Nothing.
+    /// The receiver was dropped.
     Gone,
 }
 
@@ -102,7 +104,7 @@ impl<T> State<T> {
 }
 
 impl<T> Shared<T> {
-    /// Fills a place that was kept; hands the message back when nobody will read it.
+    /// Puts `message` in a reserved slot. Returns the message if the receiver was dropped.
     fn fill(&self, message: T) -> Result<(), T> {
         let mut state = self.state.lock();
         if state.end == End::Gone {
@@ -115,11 +117,11 @@ impl<T> Shared<T> {
         Ok(())
     }
 
-    /// Gives a place back that was kept and not filled.
+    /// Releases a reserved slot that was not filled.
     fn leave(&self) {
         self.room.add_permits(1);
         let mut state = self.state.lock();
-        // A closed mailbox ends with the last place.
+        // A closed mailbox ends when its last permit is released, so wake the receiver.
         let reader = match state.end {
             End::Open => None,
             End::Closed | End::Gone => state.reader.take(),
@@ -134,19 +136,20 @@ impl<T> Shared<T> {
         Some(message)
     }
 
-    /// Takes no more, but gives what waits.
+    /// Stops accepting messages. Queued messages can still be received.
     fn close(&self) {
         self.room.close();
         self.state.lock().end = End::Closed;
         self.gone.notify_waiters();
     }
 
-    /// Takes and gives nothing any more.
+    /// Stops accepting messages and drops the queued ones.
     fn abandon(&self) {
         self.room.close();
         let mut state = self.state.lock();
         state.end = End::Gone;
-        // Dropped outside the lock: an answer that is never given wakes whoever waits for it.
+        // Drop the messages outside the lock, because dropping a reply channel wakes the task that
+        // waits on it.
         let unread = std::mem::take(&mut state.waiting);
         let reader = state.reader.take();
         drop(state);
@@ -161,7 +164,7 @@ fn wake(reader: Option<Waker>) {
     }
 }
 
-/// The sending side. Cheap to clone.
+/// The sending half of a mailbox. Cheap to clone.
 #[derive(Debug)]
 pub struct Sender<T> {
     shared: Arc<Shared<T>>,
@@ -189,7 +192,7 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-/// A place kept in a mailbox; dropped without a message it is free again.
+/// A reserved slot in a mailbox. Dropping it without sending releases the slot.
 #[derive(Debug)]
 pub struct Permit<'a, T> {
     shared: &'a Shared<T>,
@@ -197,10 +200,10 @@ pub struct Permit<'a, T> {
 }
 
 impl<T> Permit<'_, T> {
-    /// Puts `message` into the place; cannot fail.
+    /// Sends `message` using the reserved slot. This cannot fail.
     pub fn send(mut self, message: T) {
         self.filled = true;
-        // A receiver that has gone reads nothing more.
+        // If the receiver was dropped, the message is discarded.
         let _ = self.shared.fill(message);
     }
 }
@@ -214,7 +217,7 @@ impl<T> Drop for Permit<'_, T> {
 }
 
 impl<T> Sender<T> {
-    /// Puts `message` in without waiting.
+    /// Sends `message` without waiting. Fails if the mailbox is full or closed.
     pub fn try_send(&self, message: T) -> Result<(), SendError<T>> {
         match self.shared.room.try_acquire() {
             Ok(place) => place.forget(),
@@ -224,7 +227,7 @@ impl<T> Sender<T> {
         self.shared.fill(message).map_err(SendError::Closed)
     }
 
-    /// Puts `message` in, waiting for room; fails with [`SendError::Closed`] only.
+    /// Sends `message`, waiting for capacity. Fails only with [`SendError::Closed`].
     pub async fn send(&self, message: T) -> Result<(), SendError<T>> {
         match self.shared.room.acquire().await {
             Ok(place) => place.forget(),
@@ -233,7 +236,8 @@ impl<T> Sender<T> {
         self.shared.fill(message).map_err(SendError::Closed)
     }
 
-    /// Waits for room and keeps it, so that the message can be made at the moment of sending.
+    /// Waits for capacity and reserves a slot, so that the message can be built just before it is
+    /// sent.
     pub async fn reserve(&self) -> Result<Permit<'_, T>, Closed> {
         let name = self.shared.name;
         let place = self.shared.room.acquire().await;
@@ -244,57 +248,58 @@ impl<T> Sender<T> {
         })
     }
 
-    /// Messages waiting now, places kept by permits included.
+    /// Returns the number of queued messages plus reserved slots.
     pub fn len(&self) -> usize {
         self.shared.bound - self.shared.room.available_permits()
     }
 
-    /// Whether nothing waits.
+    /// Returns true if no messages are queued and no slots are reserved.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether the receiver is gone.
+    /// Returns true if the receiver was closed or dropped.
     pub fn is_closed(&self) -> bool {
         self.shared.room.is_closed()
     }
 
-    /// Resolves when the receiver is gone.
+    /// Waits until the receiver is closed or dropped.
     pub async fn closed(&self) {
-        // Made before the look: an end between the two is not missed.
+        // Register for the notification before checking, so that a concurrent close is not missed.
         let gone = self.shared.gone.notified();
         if !self.is_closed() {
             gone.await;
         }
     }
 
-    /// The mailbox's name.
+    /// Returns the mailbox's name.
     pub fn name(&self) -> &'static str {
         self.shared.name
     }
 }
 
-/// The receiving side.
+/// The receiving half of a mailbox.
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
 }
 
 impl<T> Receiver<T> {
-    /// The next message; `None` when every sender is gone and nothing waits.
+    /// Receives the next message. Returns `None` once all senders are dropped and the queue is
+    /// empty.
     pub async fn recv(&mut self) -> Option<T> {
         poll_fn(|context| self.poll_recv(context)).await
     }
 
     fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
-        // A task whose mailbox is never empty lets others run all the same.
+        // Use Tokio's cooperative budget, so that a task with a busy mailbox still yields.
         let turn = std::task::ready!(poll_proceed(context));
         let mut state = self.shared.state.lock();
         let message = state.take();
         let is_over = message.is_none()
             && match state.end {
                 End::Open => state.senders == 0,
-                // A place that was kept before may still be filled.
+                // An outstanding permit may still deliver a message.
                 End::Closed | End::Gone => {
                     self.shared.room.available_permits() == self.shared.bound
                 }
@@ -311,27 +316,27 @@ impl<T> Receiver<T> {
         Poll::Ready(message)
     }
 
-    /// The next message if one waits.
+    /// Returns the next message if one is queued, without waiting.
     pub fn try_recv(&mut self) -> Option<T> {
         self.shared.take()
     }
 
-    /// Takes no more messages; those that wait can still be received.
+    /// Stops accepting messages. Queued messages can still be received.
     pub fn close(&mut self) {
         self.shared.close();
     }
 
-    /// Messages waiting now.
+    /// Returns the number of queued messages.
     pub fn len(&self) -> usize {
         self.shared.state.lock().waiting.len()
     }
 
-    /// Whether nothing waits.
+    /// Returns true if no messages are queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The mailbox's name.
+    /// Returns the mailbox's name.
     pub fn name(&self) -> &'static str {
         self.shared.name
     }
@@ -343,7 +348,7 @@ impl<T> Drop for Receiver<T> {
     }
 }
 
-/// As [`Receiver::recv`], for whoever is polled itself.
+/// Yields the same messages as [`Receiver::recv`], for callers that poll directly.
 impl<T> Stream for Receiver<T> {
     type Item = T;
 

@@ -1,4 +1,4 @@
-//! Claims about bounded mailboxes.
+//! Tests for bounded mailboxes.
 
 use std::mem::size_of;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use futures::{FutureExt, poll};
 
 use super::*;
 
-/// A task that reads a mailbox.
+/// A waker that records whether it was woken.
 #[derive(Default)]
 struct Woken(AtomicBool);
 
@@ -30,7 +30,7 @@ impl Woken {
 }
 
 #[test]
-fn a_full_mailbox_hands_the_message_back() {
+fn full_mailbox_returns_the_message() {
     let (sender, mut receiver) = bounded("test", 1);
     assert_eq!(sender.try_send(1), Ok(()));
     assert_eq!(sender.try_send(2), Err(SendError::Full(2)));
@@ -42,7 +42,7 @@ fn a_full_mailbox_hands_the_message_back() {
 }
 
 #[test]
-fn an_idle_mailbox_is_small_and_the_room_for_a_burst_is_given_back() {
+fn idle_mailbox_is_small_and_frees_burst_capacity() {
     assert!(
         size_of::<Shared<u64>>() <= 192,
         "{}",
@@ -63,7 +63,7 @@ fn an_idle_mailbox_is_small_and_the_room_for_a_burst_is_given_back() {
 }
 
 #[tokio::test]
-async fn it_ends_when_every_sender_is_gone_and_nothing_waits() {
+async fn recv_ends_when_all_senders_are_dropped_and_queue_is_empty() {
     let (sender, mut receiver) = bounded("test", 4);
     let other = sender.clone();
     drop(sender);
@@ -76,20 +76,20 @@ async fn it_ends_when_every_sender_is_gone_and_nothing_waits() {
 }
 
 #[test]
-fn the_last_sender_wakes_a_reader_that_waits() {
+fn dropping_the_last_sender_wakes_the_receiver() {
     let (sender, mut receiver) = bounded::<u64>("test", 4);
     let other = sender.clone();
     let task = Arc::new(Woken::default());
     assert!(task.polled(&mut receiver).is_pending());
     drop(sender);
-    assert!(!task.was_woken(), "another one is there");
+    assert!(!task.was_woken(), "another sender still exists");
     drop(other);
     assert!(task.was_woken());
     assert_eq!(task.polled(&mut receiver), Poll::Ready(None));
 }
 
 #[tokio::test]
-async fn whoever_waits_for_room_goes_on_in_turn() {
+async fn blocked_senders_proceed_in_fifo_order() {
     let (sender, mut receiver) = bounded("test", 1);
     assert_eq!(sender.try_send(0), Ok(()));
     let mut first = Box::pin(sender.send(1));
@@ -97,7 +97,7 @@ async fn whoever_waits_for_room_goes_on_in_turn() {
     assert!(poll!(&mut first).is_pending());
     assert!(poll!(&mut second).is_pending());
     assert_eq!(receiver.recv().await, Some(0));
-    assert!(poll!(&mut second).is_pending(), "the first is before it");
+    assert!(poll!(&mut second).is_pending(), "the first sender should go first");
     assert_eq!(first.await, Ok(()));
     assert_eq!(receiver.recv().await, Some(1));
     assert_eq!(second.await, Ok(()));
@@ -105,7 +105,7 @@ async fn whoever_waits_for_room_goes_on_in_turn() {
 }
 
 #[tokio::test]
-async fn a_place_that_is_given_up_is_free_again() {
+async fn dropping_a_permit_frees_its_slot() {
     let (sender, mut receiver) = bounded("test", 1);
     let place = sender.reserve().await.unwrap();
     assert_eq!(sender.try_send(1), Err(SendError::Full(1)));
@@ -117,7 +117,7 @@ async fn a_place_that_is_given_up_is_free_again() {
 }
 
 #[tokio::test]
-async fn a_closed_mailbox_still_gives_what_waits_and_what_had_a_place() {
+async fn closed_mailbox_delivers_queued_and_reserved_messages() {
     let (sender, mut receiver) = bounded("test", 4);
     assert_eq!(sender.try_send(1), Ok(()));
     let filled = sender.reserve().await.unwrap();
@@ -128,18 +128,18 @@ async fn a_closed_mailbox_still_gives_what_waits_and_what_had_a_place() {
     assert_eq!(sender.send(9).await, Err(SendError::Closed(9)));
     assert_eq!(receiver.recv().await, Some(1));
     let mut next = Box::pin(receiver.recv());
-    assert!(poll!(&mut next).is_pending(), "two places are kept");
+    assert!(poll!(&mut next).is_pending(), "two permits are outstanding");
     filled.send(2);
     assert_eq!(next.await, Some(2));
     let task = Arc::new(Woken::default());
-    assert!(task.polled(&mut receiver).is_pending(), "one is kept");
+    assert!(task.polled(&mut receiver).is_pending(), "one permit is outstanding");
     drop(given_up);
     assert!(task.was_woken());
     assert_eq!(task.polled(&mut receiver), Poll::Ready(None));
 }
 
 #[tokio::test]
-async fn the_end_of_the_receiver_is_seen_and_drops_what_waits() {
+async fn dropping_the_receiver_notifies_senders_and_drops_queued_messages() {
     let (sender, receiver) = bounded("test", 2);
     let (answer, mut answered) = tokio::sync::oneshot::channel::<()>();
     assert!(sender.try_send(answer).is_ok());
@@ -151,7 +151,7 @@ async fn the_end_of_the_receiver_is_seen_and_drops_what_waits() {
     drop(receiver);
     closed.await;
     assert_eq!(waiting.await.err(), Some(Closed { name: "test" }));
-    assert!(answered.try_recv().is_err(), "nobody can answer any more");
+    assert!(answered.try_recv().is_err(), "the queued reply channel should be dropped");
     let (late, mut unread) = tokio::sync::oneshot::channel();
     place.send(late);
     assert!(matches!(
@@ -162,7 +162,7 @@ async fn the_end_of_the_receiver_is_seen_and_drops_what_waits() {
 }
 
 #[test]
-fn a_receiver_that_is_gone_keeps_no_task_alive() {
+fn dropping_the_receiver_releases_its_waker() {
     let task = Arc::new(Woken::default());
     let (sender, mut receiver) = bounded::<u64>("test", 1);
     assert!(task.polled(&mut receiver).is_pending());
@@ -172,7 +172,7 @@ fn a_receiver_that_is_gone_keeps_no_task_alive() {
 }
 
 #[tokio::test]
-async fn a_reader_that_always_has_something_lets_others_run() {
+async fn busy_receiver_yields_to_other_tasks() {
     let (sender, mut receiver) = bounded("test", 4_096);
     for number in 0..4_096 {
         assert_eq!(sender.try_send(number), Ok(()));
@@ -184,7 +184,7 @@ async fn a_reader_that_always_has_something_lets_others_run() {
         }
     };
     tokio::select! { biased;
-        () = reading => panic!("it took all its turns at once"),
+        () = reading => panic!("the receiver never yielded"),
         () = async {} => {}
     }
     assert!(read < 4_096, "{read}");

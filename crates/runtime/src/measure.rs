@@ -1,34 +1,37 @@
-//! Counters and histograms that a part keeps of itself, and the series under which they are shown.
-//! Promise: counting is one or two additions to a word of memory: no lock, no allocation, no label is looked up.
-//! Not here: writing a page of them (`node::metrics`); what is read from state when asked.
+//! Metric primitives: counters, histograms and metric descriptors.
+//!
+//! Recording a value takes one or two atomic additions, with no lock, allocation or label lookup.
+//! The `/metrics` page is rendered by the node's `metrics` module, which also computes gauges from
+//! current state at scrape time.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A series as it is shown to the outside.
+/// Describes an exported Prometheus metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Series {
-    /// Its name, with the unit last; a counter ends in `_total`.
+    /// The metric name. The unit comes last, and counter names end in `_total`.
     pub name: &'static str,
-    /// What its numbers are.
+    /// The metric type.
     pub kind: Kind,
-    /// One sentence, with its full stop.
+    /// The help text. Must end with a period.
     pub help: &'static str,
-    /// The labels of its samples, each of few values; never a conversation or a customer.
+    /// The label names. Labels must have low cardinality and never identify a conversation or a
+    /// customer.
     pub labels: &'static [&'static str],
 }
 
-/// What the numbers of a series are.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows, from 0 at the start of what counts it.
+    /// A value that starts at 0 when its component starts and only increases.
     Counter,
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts by upper bounds, with sum and count.
+    /// Bucketed observations, with their sum and count.
     Histogram,
-    /// Sum and count alone.
+    /// The sum and count of observations, without quantiles.
     Summary,
 }
 
@@ -43,46 +46,47 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A number that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Counts one.
+    /// Adds one to the counter.
     pub fn count(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The number now.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Upper bounds for what is done between memory and disk, in microseconds.
+/// Histogram bucket upper bounds for memory and disk operations, in microseconds.
 pub const DISK_BOUNDS_US: &[u64] = &[
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000,
 ];
-/// Upper bounds for what crosses the network, in microseconds; the last is the deadline of a call.
+/// Histogram bucket upper bounds for network calls, in microseconds. The last bound equals the call
+/// deadline.
 pub const CALL_BOUNDS_US: &[u64] = &[
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 10_000_000,
 ];
 
-/// Times by upper bounds. Read while it is written to, its sum may be ahead of its counts by what is being
-/// counted.
+/// A histogram of durations. During concurrent updates, a snapshot's sum may include observations
+/// that its bucket counts do not include yet.
 #[derive(Debug)]
 pub struct Histogram {
     bounds_us: &'static [u64],
-    /// One more than there are bounds: the last is of what is longer than all of them.
+    /// One count per bound, plus a final bucket for durations above the largest bound.
     counts: Box<[AtomicU64]>,
     sum_us: AtomicU64,
 }
 
 impl Histogram {
-    /// An empty one; the bounds ascend.
+    /// Creates an empty histogram. `bounds_us` must be in ascending order.
     pub fn new(bounds_us: &'static [u64]) -> Self {
-        debug_assert!(bounds_us.is_sorted(), "bounds ascend");
+        debug_assert!(bounds_us.is_sorted(), "bucket bounds must be in ascending order");
         Self {
             bounds_us,
             counts: (0..=bounds_us.len()).map(|_| AtomicU64::new(0)).collect(),
@@ -90,7 +94,7 @@ impl Histogram {
         }
     }
 
-    /// Counts a time.
+    /// Records one duration.
     pub fn count(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let at = self.bounds_us.partition_point(|bound| *bound < us);
@@ -98,7 +102,7 @@ impl Histogram {
         self.sum_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// What was counted so far.
+    /// Returns a snapshot of the observations so far.
     pub fn read(&self) -> Counted {
         let counts = self
             .counts
@@ -112,19 +116,20 @@ impl Histogram {
     }
 }
 
-/// A histogram at one moment.
+/// A point-in-time copy of a histogram.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counted {
-    /// Upper bounds in microseconds, inclusive, ascending.
+    /// The inclusive bucket upper bounds in microseconds, in ascending order.
     pub bounds_us: &'static [u64],
-    /// How many were within each bound and above the one before; the last is above all.
+    /// The number of observations in each bucket (not cumulative). The last bucket counts those
+    /// above the largest bound.
     pub counts: Vec<u64>,
-    /// All of them together, microseconds.
+    /// The sum of all observations in microseconds.
     pub sum_us: u64,
 }
 
 impl Counted {
-    /// How many there are.
+    /// Returns the total number of observations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
@@ -135,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_counted_under_the_first_bound_that_holds_it() {
+    fn duration_is_recorded_in_first_bucket_that_fits() {
         let histogram = Histogram::new(&[10, 20]);
         for us in [0, 10, 11, 20, 21, 1_000] {
             histogram.count(Duration::from_micros(us));

@@ -1,6 +1,8 @@
-//! The network as a seam: listening and dialling.
-//! Promise: an error of `listen` names the address; connections send small writes at once.
-//! Not here: TLS, HTTP/2, deadlines (the caller's), what nodes say first to each other (`purpose`).
+//! The network abstraction: listening and dialing.
+//!
+//! Errors from `listen` include the address, and connections send small writes without delay.
+//! Callers add TLS, HTTP/2 and deadlines. The first bytes that nodes exchange are defined in
+//! `preamble`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,42 +10,45 @@ use std::net::SocketAddr;
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 
-/// One connection in both directions.
+/// A bidirectional connection.
 pub trait Conn: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// The same connection, woken by the lane that runs this call from now on: a socket is watched by
-    /// the lane on which it was opened, and would else go on to cost that lane a turn for every read.
+    /// Registers the connection with the runtime that calls this method.
+    ///
+    /// A socket is otherwise polled by the runtime that opened it, which would cost that runtime a
+    /// wakeup for every read.
     ///
     /// # Errors
-    /// When the system does not let the lane watch it; the connection is lost.
+    /// Fails if the socket cannot be registered. The connection is then closed.
     fn moved_here(self: Box<Self>) -> io::Result<BoxConn>;
 }
 
-/// A connection of whichever network.
+/// A type-erased connection.
 pub type BoxConn = Box<dyn Conn>;
 
-/// A pipe inside one process: its two ends wake each other, no lane watches it.
+/// An in-process pipe. Its two ends wake each other directly, so it is not tied to a runtime.
 impl Conn for DuplexStream {
     fn moved_here(self: Box<Self>) -> io::Result<BoxConn> {
         Ok(self)
     }
 }
 
-/// Where connections come from.
+/// Creates listeners and outbound connections.
 #[async_trait]
 pub trait Network: Send + Sync + 'static {
-    /// Takes connections at `addr`; port 0 lets the network choose.
+    /// Listens on `addr`. With port 0, a free port is chosen.
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>>;
 
-    /// Connects to `addr`, written `host:port`. No deadline: the caller sets one.
+    /// Connects to `addr`, given as `host:port`. The caller must apply its own timeout.
     async fn dial(&self, addr: &str) -> io::Result<BoxConn>;
 }
 
-/// An open port.
+/// A socket that accepts connections.
 #[async_trait]
 pub trait Listener: Send {
-    /// The address in use, with the port that was chosen.
+    /// Returns the bound address, including the port that was chosen.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// The next connection and where it comes from. An error concerns one connection, not the port.
+    /// Accepts the next connection and returns it with its remote address. After an error, the
+    /// listener remains usable.
     async fn accept(&mut self) -> io::Result<(BoxConn, SocketAddr)>;
 }

@@ -1,16 +1,17 @@
-//! Panics of a process: the log says where one was.
-//! Promise: the line and the thread are named, what the panic said is not: it may be what somebody wrote.
-//! Not here: catching panics (`lane`, `supervise`, the machines).
+//! A panic hook that logs where each panic occurred.
+//!
+//! It logs the source location and the thread, but not the panic message, which may contain
+//! customer data. Panics are caught in `executor`, `supervise` and the state machines.
 
-/// From now on the process logs where a panic was, and prints nothing of it. The line is of the node whose task
-/// panicked, as every line is.
+/// Installs a process-wide panic hook that logs the location of a panic and omits its message. Like
+/// any other log event, it is attributed to the node whose task panicked.
 pub fn log_places() {
     std::panic::set_hook(Box::new(|panic| {
         let at = panic.location().map(ToString::to_string);
         let thread = std::thread::current();
         tracing::error!(
-            at = at.as_deref().unwrap_or("an unknown place"),
-            thread = thread.name().unwrap_or("a thread without a name"),
+            at = at.as_deref().unwrap_or("unknown location"),
+            thread = thread.name().unwrap_or("unnamed thread"),
             "a panic"
         );
     }));

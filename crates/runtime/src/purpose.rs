@@ -1,11 +1,13 @@
-//! Purpose: the first 16 bytes of a connection between nodes, which say what it is for.
-//! Promise: a connection without them, of another version or for something unknown is told apart before
-//! anything of it is believed; never more than those 16 bytes are read.
-//! Not here: who speaks (`Hello` of each service), the wait (the caller's).
+//! The connection preamble: the first 16 bytes of a connection between nodes, which identify its
+//! purpose.
+//!
+//! A connection with a missing preamble, a different version or an unknown purpose is rejected
+//! before any of its data is trusted. No more than these 16 bytes are read. The caller applies a
+//! timeout, and each service identifies the peer with its own `Hello`.
 //!
 //! ```text
 //! bytes 0..8    "antiphon"
-//! bytes 8..12   version of these bytes, big-endian: 1
+//! bytes 8..12   preamble version, big-endian: 1
 //! bytes 12..16  purpose, big-endian: 1 consensus, 2 forwarding
 //! ```
 
@@ -20,51 +22,55 @@ use tokio::time::timeout;
 
 use crate::network::{BoxConn, Network};
 
-/// How many bytes a connection between nodes says first.
+/// The length of the preamble in bytes.
 pub const PURPOSE_BYTES: usize = 16;
-/// How they begin.
+/// The magic bytes that start the preamble.
 const MAGIC: &[u8; 8] = b"antiphon";
-/// Their version.
+/// The version of the preamble format.
 const VERSION: u32 = 1;
-/// How a connection of HTTP/2 begins that says no purpose: a node of an older program.
+/// The start of the HTTP/2 preface, which an older node sends instead of a preamble.
 const HTTP2: &[u8; 8] = b"PRI * HT";
 
-/// How soon another connection is asked for beside the first, and then again. TCP itself sends a lost SYN again after a second,
-/// then after two, then after four, and a link that is mended meanwhile would wait for that. No round trip between nodes is
-/// longer, so that whoever is there is asked once.
+/// The interval between overlapping connection attempts to an IP address.
+///
+/// TCP retransmits a lost SYN after one, two and then four seconds, which would delay reconnecting
+/// after a partition heals. No supported round-trip time exceeds this interval, so a reachable node
+/// is dialed only once.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// The same for a name. It is looked up each time, which keeps a thread until the system gives up, though nobody waits any more:
-/// some twenty seconds where the name servers are out of reach as well.
+/// The interval between overlapping connection attempts to a host name.
+///
+/// Each attempt performs a DNS lookup that occupies a thread even after the attempt is canceled,
+/// for about 20 seconds if the name servers are also unreachable.
 const NAME_AGAIN: Duration = Duration::from_secs(1);
 
-/// What a connection between nodes is for. Each is served by a lane of its own.
+/// The purpose of a connection between nodes. Each purpose is served by its own executor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Votes, heartbeats, appends, snapshots: the lane `raft`.
+    /// Votes, heartbeats, appends and snapshots, served by the `raft` executor.
     Consensus,
-    /// Clients' calls on their way to an owner, joining: the lane `edge`.
+    /// Client calls forwarded to a leader, and join requests, served by the `edge` executor.
     Forwarding,
 }
 
-/// Why a connection is not one between nodes.
+/// An error reading a connection's preamble.
 #[derive(Debug, thiserror::Error)]
 pub enum PurposeError {
-    /// It ended or broke first.
-    #[error("it ended before it said what it is for: {0}")]
+    /// The connection closed or failed before the preamble was complete.
+    #[error("the connection ended before its preamble was received: {0}")]
     Ended(#[from] io::Error),
-    /// It speaks HTTP/2 at once.
+    /// The remote side started HTTP/2 without a preamble.
     #[error(
-        "it does not say what it is for: a node of an older program, or a client at the port for nodes"
+        "the connection has no preamble; it is from an older node, or from a client using the peer port"
     )]
     Unsaid,
-    /// It speaks something else.
-    #[error("it is not a node of Antiphon")]
+    /// The remote side uses an unrelated protocol.
+    #[error("the connection is not from an Antiphon node")]
     Stranger,
-    /// It says what it is for in another way than we know.
-    #[error("it speaks version {0} of the first bytes, this node version {VERSION}")]
+    /// The preamble has an unsupported version.
+    #[error("the peer uses preamble version {0}, but this node uses version {VERSION}")]
     Version(u32),
-    /// It is for something that we do not know.
-    #[error("it is for purpose {0}, which this node does not know")]
+    /// The preamble specifies an unknown purpose.
+    #[error("unknown connection purpose {0}")]
     Unknown(u32),
 }
 
@@ -84,21 +90,25 @@ impl Purpose {
         bytes
     }
 
-    /// Dials another node for this purpose. The first bytes leave with whatever is written next.
+    /// Dials another node and writes the preamble, which is sent together with the next write. The
+    /// caller must apply its own timeout.
     ///
     /// # Errors
-    /// As [`Network::dial`]. No deadline: the caller sets one.
+    /// See [`Network::dial`].
     pub async fn dial(self, network: &dyn Network, addr: &str) -> io::Result<BoxConn> {
         let mut conn = network.dial(addr).await?;
         conn.write_all(&self.bytes()).await?;
         Ok(conn)
     }
 
-    /// Dials another node until a connection comes about, for no longer than `within`: one that was out of reach is found a
-    /// quarter of a second after it is back, by a name a second after.
+    /// Dials another node with overlapping attempts for at most `within`.
+    ///
+    /// A node that was unreachable is connected within 250 ms of its return, or within a second if
+    /// `addr` is a host name.
     ///
     /// # Errors
-    /// As [`Purpose::dial`], by the attempt that ends first; `TimedOut` when none has ended by then.
+    /// Returns the error of the first attempt to finish (see [`ConnPurpose::dial`]), or `TimedOut`
+    /// if none finishes in time.
     pub async fn reach(
         self,
         network: &dyn Network,
@@ -119,18 +129,18 @@ impl Purpose {
             }
         };
         timeout(within, asking).await.unwrap_or_else(|_| {
-            let text = format!("no answer within {} ms", within.as_millis());
+            let text = format!("connection timed out after {} ms", within.as_millis());
             Err(io::Error::new(io::ErrorKind::TimedOut, text))
         })
     }
 
-    /// Reads what a connection that was accepted is for. No deadline: the caller sets one.
+    /// Reads the preamble from an accepted connection. The caller must apply its own timeout.
     ///
     /// # Errors
-    /// See [`PurposeError`]; the connection is of no use then.
+    /// See [`PreambleError`]. The connection is unusable after an error.
     pub async fn of(conn: &mut BoxConn) -> Result<Self, PurposeError> {
         let mut bytes = [0; PURPOSE_BYTES];
-        // The first half tells who else it may be, who may have said less than all of it.
+        // Check the magic bytes first, because another protocol may send fewer than 16 bytes.
         conn.read_exact(&mut bytes[..8]).await?;
         match &bytes[..8] {
             known if known == MAGIC => {}
@@ -167,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_purpose_is_heard_as_it_was_said_and_what_follows_is_left() {
+    async fn preamble_round_trips_and_leaves_following_bytes_unread() {
         let network = MemoryNetwork::default();
         let mut listener = network
             .listen("127.0.0.1:0".parse().unwrap())
@@ -186,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_was_out_of_reach_is_found_soon_after_it_is_back() {
+    async fn unreachable_node_is_connected_soon_after_it_returns() {
         let network = MemoryNetwork::default();
         let listener = network
             .listen("127.0.0.1:0".parse().unwrap())
@@ -206,7 +216,7 @@ mod tests {
         assert!(reached.is_ok());
     }
 
-    /// Nobody answers. Counts how often somebody was dialled.
+    /// A network on which every dial hangs. It counts the attempts.
     #[derive(Default)]
     struct Silent(AtomicUsize);
 
@@ -223,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_node_is_looked_up_by_its_name_less_often_than_it_is_dialled_by_its_address() {
+    async fn host_names_are_redialed_less_often_than_ip_addresses() {
         let within = Duration::from_millis(1_900);
         for (addr, dialled) in [("10.2.0.1:7401", 8), ("fra-n1:7401", 2)] {
             let network = Silent::default();
@@ -234,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_no_node_of_this_version_is_told_apart() {
+    async fn invalid_preambles_return_distinct_errors() {
         let mut newer = Purpose::Consensus.bytes();
         newer[11] = 2;
         let mut other = Purpose::Consensus.bytes();

@@ -1,6 +1,7 @@
-//! Randomness: one seeded generator per node.
-//! Promise: the same seed and the same order of calls give the same values in every run of one build.
-//! Not here: keys and certificates of TLS (rustls brings its own).
+//! A node's seeded random number generator.
+//!
+//! Within one build, the same seed and call sequence always produce the same values. TLS keys and
+//! certificates use the generator in rustls instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,33 +10,33 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 
-/// The generator of one node; clones share it. Strong enough for ids and tokens.
+/// A node's random number generator, strong enough for IDs and tokens. Clones share the same state.
 #[derive(Clone)]
 pub struct Random {
     generator: Arc<Mutex<StdRng>>,
 }
 
 impl Random {
-    /// A generator that repeats itself for the same seed: tests and the simulation.
+    /// Creates a deterministic generator, for tests and the simulation.
     pub fn from_seed(seed: u64) -> Self {
         Self::of(StdRng::seed_from_u64(seed))
     }
 
-    /// A generator seeded by the operating system: production.
+    /// Creates a generator seeded by the operating system, for production.
     #[allow(
         clippy::disallowed_methods,
-        reason = "the one place where a production node takes its seed"
+        reason = "the only place where a production node obtains a seed"
     )]
     pub fn from_os() -> Self {
         Self::of(StdRng::from_os_rng())
     }
 
-    /// A uniform number of 64 bits.
+    /// Returns a uniformly distributed 64-bit number.
     pub fn next_u64(&self) -> u64 {
         self.generator.lock().next_u64()
     }
 
-    /// A uniform number in `0..bound`; 0 when `bound` is 0.
+    /// Returns a uniformly distributed number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&self, bound: u64) -> u64 {
         match bound {
             0 => 0,
@@ -43,7 +44,7 @@ impl Random {
         }
     }
 
-    /// A random UUID (version 4) in its usual text of 36 characters.
+    /// Returns a random version 4 UUID in the standard 36-character format.
     pub fn uuid(&self) -> String {
         let mut bytes = [0_u8; 16];
         self.fill(&mut bytes);
@@ -60,21 +61,21 @@ impl Random {
         .join("-")
     }
 
-    /// Fills `bytes` with random ones.
+    /// Fills `bytes` with random data.
     pub fn fill(&self, bytes: &mut [u8]) {
         self.generator.lock().fill_bytes(bytes);
     }
 
-    /// `duration` changed by a uniform share of at most `spread` in both directions: with 0.2 the
-    /// result lies between 80 % and 120 %. `spread` is held to `0.0..=1.0`.
+    /// Scales `duration` by a uniformly random factor in `1 ± spread`. For example, 0.2 yields 80%
+    /// to 120%. `spread` is clamped to `0.0..=1.0`.
     pub fn jitter(&self, duration: Duration, spread: f64) -> Duration {
         let spread = spread.clamp(0.0, 1.0);
         let share = self.generator.lock().random_range(-1.0..=1.0) * spread;
         duration.mul_f64(1.0 + share)
     }
 
-    /// A generator of its own, seeded from this one, for a part whose number of calls must not
-    /// move what the others draw.
+    /// Creates an independent generator seeded from this one, so that one component's calls do not
+    /// affect the values that others receive.
     pub fn fork(&self) -> Self {
         let mut seed = <StdRng as SeedableRng>::Seed::default();
         self.fill(&mut seed);
@@ -93,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_sequence() {
+    fn same_seed_produces_the_same_sequence() {
         let (a, b) = (Random::from_seed(7), Random::from_seed(7));
         assert_eq!(a.next_u64(), b.next_u64());
         assert_eq!(a.uuid(), b.uuid());
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_is_of_version_4() {
+    fn uuid_is_version_4() {
         let uuid = Random::from_seed(1).uuid();
         assert_eq!(uuid.len(), 36);
         assert_eq!(uuid.as_bytes()[14], b'4');
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn below_nothing_is_zero() {
+    fn below_zero_or_one_returns_zero() {
         assert_eq!(Random::from_seed(1).below(0), 0);
         assert_eq!(Random::from_seed(1).below(1), 0);
     }

@@ -1,18 +1,19 @@
-//! What is to be done at most once in a while, however often there is a reason: a warning of what may go wrong for every call.
-//! Promise: the first time is always due.
-//! Not here: doing it.
+//! Limits how often an action runs, such as logging a warning that every call could trigger.
+//!
+//! The first occurrence is always allowed.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// When something was last done.
+/// Allows an action at most once per interval by remembering when it last ran.
 #[derive(Debug, Default)]
 pub struct Seldom(Mutex<Option<Instant>>);
 
 impl Seldom {
-    /// Whether it was not done within `every`; if so, it counts as done now.
+    /// Returns true if the action has not run within `interval`, and if so records that it runs
+    /// now.
     pub fn is_due(&self, every: Duration) -> bool {
         let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| last.elapsed() >= every);
@@ -28,7 +29,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn reasons_in_between_do_not_put_off_the_next_time() {
+    async fn suppressed_calls_do_not_extend_the_interval() {
         let seldom = Seldom::default();
         let mut due = Vec::new();
         for _ in 0..7 {

@@ -1,6 +1,8 @@
-//! Stopping tasks from outside.
-//! Promise: a stop is seen by every clone and child, at once or at their next look, and is for ever.
-//! Not here: aborting (`Task::abort`), order of shutdown (`node`).
+//! Cooperative task cancellation.
+//!
+//! Cancellation is permanent and reaches every clone and child of a token. Waiting tasks wake
+//! immediately, and other tasks see it at their next check. To stop a task forcibly, use
+//! `Task::abort`. The `server` crate decides the shutdown order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -8,30 +10,32 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Asks tasks to stop. Dropping the last clone asks as well: the scope that owned them has ended.
+/// Cancels the tasks that hold its tokens. Dropping the last clone also cancels them, because the
+/// scope that owned them has ended.
 #[derive(Clone, Debug)]
 pub struct StopSource {
     scope: Arc<Scope>,
 }
 
-/// Tells a task that it should stop. Each loop of a node waits for that at each turn, so it takes no memory.
+/// Signals a task to stop. Waiting on a token does not allocate, because every loop in a node waits
+/// on one in each iteration.
 #[derive(Clone, Debug)]
 pub struct Stop {
     word: Arc<Word>,
 }
 
-/// What all clones of a source own together.
+/// Shared by all clones of a source. Cancels the tokens when dropped.
 #[derive(Debug)]
 struct Scope {
     word: Arc<Word>,
 }
 
-/// Whether a stop was asked for.
+/// The cancellation state that a source shares with its tokens.
 #[derive(Debug, Default)]
 struct Word {
     is_said: AtomicBool,
     said: Notify,
-    /// Whom to pass it on to; nobody once it was said.
+    /// The children to cancel with this token. Empty after cancellation.
     children: Mutex<Vec<Weak<Word>>>,
 }
 
@@ -52,7 +56,8 @@ impl Word {
         }
     }
 
-    /// Passes it on to `child`, at once if it was said.
+    /// Registers `child` for cancellation, or cancels it immediately if this token is already
+    /// canceled.
     fn tell(&self, child: &Arc<Self>) {
         let mut children = self.children.lock();
         if self.is_said() {
@@ -77,7 +82,7 @@ impl Default for StopSource {
 }
 
 impl StopSource {
-    /// A source without a parent.
+    /// Creates a source with no parent.
     pub fn new() -> Self {
         let word = Arc::default();
         Self {
@@ -85,12 +90,12 @@ impl StopSource {
         }
     }
 
-    /// Asks every [`Stop`] of this source and its children to stop.
+    /// Cancels every token of this source and of its children.
     pub fn stop(&self) {
         self.scope.word.say();
     }
 
-    /// The other end.
+    /// Returns a token that this source cancels.
     pub fn token(&self) -> Stop {
         Stop {
             word: Arc::clone(&self.scope.word),
@@ -99,21 +104,23 @@ impl StopSource {
 }
 
 impl Stop {
-    /// Whether a stop was asked for.
+    /// Returns true if cancellation was requested.
     pub fn is_stopped(&self) -> bool {
         self.word.is_said()
     }
 
-    /// Resolves when a stop is asked for. Safe to drop and call again.
+    /// Waits until cancellation is requested. The future is cancel safe.
     pub async fn stopped(&self) {
-        // It hears what is said from here on, so nothing is missed between the look and the wait.
+        // Register for the notification before checking the flag, so a cancellation between the
+        // check and the wait is not missed.
         let said = self.word.said.notified();
         if !self.word.is_said() {
             said.await;
         }
     }
 
-    /// Lets a future go on unless a stop is asked for first: `None` then, and it is dropped.
+    /// Runs `future` to completion. If the token is canceled first, drops the future and returns
+    /// `None`.
     pub async fn unless<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -122,7 +129,8 @@ impl Stop {
         }
     }
 
-    /// A source whose tokens stop with this one, or alone.
+    /// Creates a child source. It is canceled together with this token, and can also be canceled
+    /// independently.
     pub fn child(&self) -> StopSource {
         let child = StopSource::new();
         self.word.tell(&child.scope.word);
@@ -135,17 +143,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_done_before_a_stop_is_done_and_what_is_not_is_dropped() {
+    async fn run_until_cancelled_drops_future_after_cancellation() {
         let source = StopSource::new();
         let stop = source.token();
         assert_eq!(stop.unless(async { 7 }).await, Some(7));
         source.stop();
         assert_eq!(stop.unless(std::future::pending::<()>()).await, None);
-        assert_eq!(stop.unless(async { 7 }).await, None, "a stop goes first");
+        assert_eq!(stop.unless(async { 7 }).await, None, "cancellation takes precedence over a ready future");
     }
 
     #[tokio::test]
-    async fn a_stop_reaches_children_but_not_parents() {
+    async fn cancellation_reaches_children_but_not_parents() {
         let parent = StopSource::new();
         let child = parent.token().child();
         let other = parent.token().child();
@@ -159,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_goes_all_the_way_down_and_to_those_who_come_after_it() {
+    async fn cancellation_reaches_descendants_and_later_children() {
         let source = StopSource::new();
         let child = source.token().child();
         let grandchild = child.token().child();
@@ -172,18 +180,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_source_that_is_dropped_stops_children_whose_tokens_live_on() {
+    async fn dropping_last_source_clone_cancels_children() {
         let source = StopSource::new();
         let child = source.token().child();
         let last = source.clone();
         drop(source);
-        assert!(!child.token().is_stopped(), "a clone owns the scope too");
+        assert!(!child.token().is_stopped(), "a remaining clone keeps the scope alive");
         drop(last);
         assert!(child.token().is_stopped());
     }
 
     #[tokio::test]
-    async fn a_dropped_source_is_a_stop() {
+    async fn dropping_source_cancels_its_tokens() {
         let source = StopSource::new();
         let stop = source.token();
         drop(source);

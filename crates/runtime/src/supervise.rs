@@ -1,6 +1,7 @@
-//! Supervision: a task whose panic somebody must act on.
-//! Promise: the callback is called once, after the panic was logged, and only for a panic.
-//! Not here: restarting. State after a panic is unknown; the owner decides what is dropped.
+//! Spawns tasks whose panics must be handled.
+//!
+//! The callback runs once, only for a panic, and after the panic is logged. The task is not
+//! restarted: its state is unknown after a panic, so the owner decides what to discard.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -9,16 +10,17 @@ use futures::FutureExt;
 
 use crate::lane::{Lane, Task};
 
-/// Runs `future` on `lane`. Should it panic, that is logged and `on_panic` is called.
+/// Spawns `future` on `executor`. If it panics, logs the panic and calls `on_panic`.
 pub fn supervise<F, P>(lane: &Lane, name: &'static str, future: F, on_panic: P) -> Task<()>
 where
     F: Future<Output = ()> + Send + 'static,
     P: FnOnce() + Send + 'static,
 {
     let lane_name = lane.name();
-    // No `async` block: it would hold the future twice, as what it was given and as what it awaits.
+    // Avoid an `async` block, which would store the future twice: once as a capture and once while
+    // awaiting it.
     let supervised = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
-        // What it said may be what somebody wrote: it goes no further.
+        // Discard the panic message, because it may contain customer data.
         if ended.is_err() {
             tracing::error!(lane = lane_name, task = name, "a supervised task panicked");
             on_panic();

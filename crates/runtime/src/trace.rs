@@ -1,7 +1,8 @@
-//! Traces: one request's way through the cluster, as spans that an exporter takes away.
-//! Promise: a request that nobody traces costs a look at its headers and, where a trace could begin, one drawn
-//! number; spans never wait for the exporter: what it cannot take is dropped and counted.
-//! Not here: sending spans anywhere (`node::telemetry`), what a span is called (whoever makes it).
+//! Distributed tracing: records the path of a request through the cluster as spans.
+//!
+//! An untraced request costs one header lookup, plus one random number where a trace could start.
+//! Recording never blocks on the exporter: spans that do not fit in its queue are dropped and
+//! counted. Callers choose the span names, and the node's `telemetry` module exports the spans.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,22 +14,25 @@ use crate::mailbox::{self, Receiver, Sender};
 use crate::measure::Counter;
 use crate::{Env, Random};
 
-/// The header and field in which a trace travels, as W3C names it.
+/// The W3C Trace Context header name, also used for the message field that carries a trace.
 pub const TRACEPARENT: &str = "traceparent";
-/// The target of spans that say where a log line comes from; on at every level of the log.
-pub const LOG_PLACE: &str = "place";
-/// Spans that wait for the exporter: at 20,000 traced messages a second of four spans each, a tenth of a
-/// second; at the default share of 5 %, two. More are dropped.
+/// The `tracing` target for spans that add context (site, node, trace ID) to log lines. It is
+/// enabled at every log level.
+pub const LOG_PLACE: &str = "log_context";
+/// Maximum number of spans queued for export. Additional spans are dropped. At 20,000 messages per
+/// second and four spans each, this covers 0.1 s when all are traced, or 2 s at the default 5%
+/// sample ratio.
 const SPANS_MAX: usize = 8_192;
-/// A replica that reads its log again shows no entry older than this: it was shown when it was new.
+/// Maximum age of a log entry that gets an `apply` span. Older entries are being replayed and were
+/// already traced when first applied.
 const APPLIED_MS_MAX: u64 = 60_000;
 
-/// A traced request and the span in it that goes on elsewhere. Only what is sampled has one.
+/// The trace ID and span ID that are propagated with a request. Only sampled requests have one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trace {
-    /// The trace, not 0.
+    /// The trace ID. Never 0.
     pub id: u128,
-    /// The span, not 0.
+    /// The span ID. Never 0.
     pub span: u64,
 }
 
@@ -38,24 +42,24 @@ impl fmt::Display for Trace {
     }
 }
 
-/// What a `traceparent` says.
+/// A parsed `traceparent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceParent {
-    /// Go on with this trace.
+    /// The caller sampled the request, so this trace continues.
     Sampled(Trace),
-    /// Whoever began it decided against it.
+    /// The caller decided not to sample the request.
     NotSampled,
 }
 
-/// The text is no `traceparent`.
+/// The error returned for a malformed `traceparent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it is not of the form 00-<32 hex digits>-<16 hex digits>-<2 hex digits>")]
+#[error("expected the format 00-<32 hex digits>-<16 hex digits>-<2 hex digits>")]
 pub struct BadTraceParent;
 
 impl FromStr for TraceParent {
     type Err = BadTraceParent;
 
-    /// Reads the W3C form; a version that is not known is read as far as it is the same.
+    /// Parses the W3C format. For an unknown version, parses the known fields and ignores the rest.
     fn from_str(text: &str) -> Result<Self, BadTraceParent> {
         let mut parts = text.split('-');
         let mut next = |digits: usize| {
@@ -85,7 +89,7 @@ fn is_lower_hex(byte: u8) -> bool {
 }
 
 impl Trace {
-    /// The trace that a text goes on with, if it says so.
+    /// Parses a `traceparent` header. Returns `None` if it is malformed or not sampled.
     pub fn read(text: &str) -> Option<Self> {
         match text.parse() {
             Ok(TraceParent::Sampled(trace)) => Some(trace),
@@ -93,63 +97,63 @@ impl Trace {
         }
     }
 
-    /// In which what is logged of the request stands, so that its lines name the trace.
+    /// Returns a `tracing` span that adds the trace ID to every line logged inside it.
     pub fn log_span(&self) -> tracing::Span {
         let trace_id = format!("{:032x}", self.id);
         tracing::error_span!(target: LOG_PLACE, "traced", trace_id)
     }
 }
 
-/// What a span is to the one before it.
+/// The OpenTelemetry span kind, which describes how a span relates to its parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SpanKind {
-    /// Answers a call.
+    /// Handles an incoming call.
     Server,
-    /// Hands something on and does not wait.
+    /// Sends a message without waiting for it to be processed.
     Producer,
-    /// Does what was handed on.
+    /// Processes a message from a producer.
     Consumer,
 }
 
-/// A span that has ended.
+/// A finished span, ready for export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
-    /// Where it stands.
+    /// The trace ID and this span's ID.
     pub trace: Trace,
-    /// The span before it, in the same trace; 0 for the first.
+    /// The ID of the parent span, or 0 for a root span.
     pub parent: u64,
-    /// What caused it, in another trace.
+    /// A link to the span in another trace that caused this one.
     pub link: Option<Trace>,
-    /// Its name, of few: a method of the API, a part of the way.
+    /// A low-cardinality name, such as an API method or a processing stage.
     pub name: String,
-    /// What it is to the one before.
+    /// How the span relates to its parent.
     pub kind: SpanKind,
-    /// Nanoseconds since 1970, by this node's clock.
+    /// The start time in nanoseconds since the Unix epoch, by this node's clock.
     pub begun_ns: u64,
-    /// Nanoseconds since 1970, by this node's clock.
+    /// The end time in nanoseconds since the Unix epoch, by this node's clock.
     pub ended_ns: u64,
-    /// What is known beside; nothing that people wrote.
+    /// The span attributes. They never contain text written by customers or agents.
     pub facts: Vec<(&'static str, Fact)>,
-    /// Why it failed, in a word that is the same each time.
+    /// A fixed string that identifies the error, if the operation failed.
     pub failed: Option<&'static str>,
 }
 
-/// Something known of a span.
+/// The value of a span attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fact {
-    /// A name.
+    /// A string, such as a name or an ID.
     Text(String),
-    /// A number.
+    /// An integer.
     Number(i64),
 }
 
-/// Makes spans for one node. Cheap to clone; switched off it does nothing.
+/// Creates spans for one node. Cheap to clone. The default tracer is disabled and does nothing.
 #[derive(Clone, Default)]
 pub struct Tracer(Option<Arc<Shared>>);
 
 struct Shared {
     random: Random,
-    /// Of 2^64 draws, so many begin a trace.
+    /// A new trace starts when a random `u64` is below this threshold.
     begin_below: u64,
     spans: Sender<Span>,
     dropped: Counter,
@@ -168,8 +172,8 @@ impl fmt::Debug for Tracer {
 }
 
 impl Tracer {
-    /// One that begins a trace for `millionths` of the requests that come without one, and the spans that an
-    /// exporter is to take away.
+    /// Creates a tracer and the receiver from which the exporter reads finished spans. Of the
+    /// requests that have no `traceparent`, the tracer samples `millionths` per million.
     pub fn new(env: &Env, millionths: u32) -> (Self, Receiver<Span>) {
         let (spans, ended) = mailbox::bounded("spans", SPANS_MAX);
         let share = u128::from(millionths.min(1_000_000)) << 64;
@@ -184,18 +188,18 @@ impl Tracer {
         (Self(Some(Arc::new(shared))), ended)
     }
 
-    /// Whether anything is made of spans here.
+    /// Returns true if tracing is enabled.
     pub fn is_on(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Spans that the exporter could not take.
+    /// Returns the number of spans dropped because the export queue was full.
     pub fn dropped(&self) -> u64 {
         self.0.as_ref().map_or(0, |shared| shared.dropped.get())
     }
 
-    /// Begins the span of something that came with this `traceparent`, or with none: then a share of them
-    /// begins a trace. `None` where it is not traced.
+    /// Starts a span for an incoming request. Follows the sampling decision in its `traceparent`,
+    /// or applies the sample ratio if there is none. Returns `None` if the request is not traced.
     pub fn begin(
         &self,
         asked: Option<TraceParent>,
@@ -213,20 +217,23 @@ impl Tracer {
         }
     }
 
-    /// Begins a span after another one of its trace.
+    /// Starts a child span of `trace`. Returns `None` if tracing is disabled.
     pub fn after(&self, trace: Trace, name: &str, kind: SpanKind) -> Option<OpenSpan> {
         let shared = self.0.as_ref()?;
         Some(shared.child(trace, name, kind))
     }
 
-    /// The span of something that failed and that nobody traced: alone, but kept.
+    /// Starts a backdated root span regardless of sampling. Used to record a request that failed
+    /// but was not sampled.
     pub fn late(&self, begun: Instant, name: &str, kind: SpanKind) -> Option<OpenSpan> {
         let shared = self.0.as_ref()?;
         Some(shared.first(begun, name, kind))
     }
 
-    /// The span of an entry's application, begun at `begun`; its trace is its own and names `cause`. Entries of
-    /// long ago, by the wall clock of who proposed them, are read again and not shown again.
+    /// Starts the span for applying a log entry, as a new trace that links to `cause`.
+    ///
+    /// `wall_ms` is the proposer's wall clock time. Returns `None` for old entries, so replaying
+    /// the log does not trace them again.
     pub fn applied(&self, cause: Trace, begun: Instant, wall_ms: u64) -> Option<OpenSpan> {
         let shared = self.0.as_ref()?;
         let now_ms = shared.at_ns(begun) / 1_000_000;
@@ -275,7 +282,7 @@ impl Shared {
         }))
     }
 
-    /// A number that is not 0.
+    /// Returns a random nonzero ID.
     fn number(&self) -> u64 {
         self.random.next_u64().max(1)
     }
@@ -287,7 +294,8 @@ impl Shared {
     }
 }
 
-/// A span that is on; it ends when it is dropped. Boxed: most calls and acts have room for one and none in it.
+/// A span in progress, which ends when dropped. It is boxed because most calls and actions hold an
+/// `Option` of it that is `None`.
 #[must_use = "a span ends when it is dropped"]
 pub struct OpenSpan(Box<Open>);
 
@@ -305,28 +313,29 @@ struct Open {
 
 impl fmt::Debug for OpenSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {}", self.0.name, self.0.trace)
+        write!(f, "{} in trace {}", self.0.name, self.0.trace)
     }
 }
 
 impl OpenSpan {
-    /// What goes on elsewhere.
+    /// Returns the context to propagate to child spans.
     pub fn trace(&self) -> Trace {
         self.0.trace
     }
 
-    /// Notes a name: an id of ours, never what people wrote.
+    /// Adds a string attribute. Use it for names and IDs, never for text written by customers or
+    /// agents.
     pub fn text(&mut self, key: &'static str, text: impl Into<String>) {
         self.0.facts.push((key, Fact::Text(text.into())));
     }
 
-    /// Notes a number.
+    /// Adds an integer attribute.
     pub fn number(&mut self, key: &'static str, number: u64) {
         let number = i64::try_from(number).unwrap_or(i64::MAX);
         self.0.facts.push((key, Fact::Number(number)));
     }
 
-    /// Notes that it failed.
+    /// Marks the span as failed.
     pub fn fail(&mut self, why: &'static str) {
         self.0.failed = Some(why);
     }

@@ -1,4 +1,4 @@
-//! Claims about traces.
+//! Tests for `traceparent` parsing, sampling and span recording.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use crate::memory;
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 fn parent() -> TraceParent {
-    PARENT.parse().expect("well formed")
+    PARENT.parse().expect("the header is well formed")
 }
 
 #[test]
-fn a_traceparent_is_read_as_it_is_written() {
+fn traceparent_round_trips() {
     let TraceParent::Sampled(trace) = parent() else {
-        panic!("its flag says so")
+        panic!("the sampled flag is set")
     };
     assert_eq!(trace.id, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c);
     assert_eq!(trace.span, 0xb7ad_6b71_6920_3331);
     assert_eq!(trace.to_string(), PARENT);
     let unsampled = PARENT.replace("-01", "-00");
     assert_eq!(unsampled.parse(), Ok(TraceParent::NotSampled));
-    // A later version may add to the end.
+    // A future version may append fields.
     let later = format!("01{}-more", &PARENT[2..]);
     assert_eq!(later.parse(), Ok(parent()));
 }
 
 #[test]
-fn what_is_no_traceparent_is_refused() {
+fn malformed_traceparent_is_rejected() {
     let zeros = |len: usize| "0".repeat(len);
     for text in [
         String::new(),
@@ -44,10 +44,10 @@ fn what_is_no_traceparent_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_span_goes_on_with_the_trace_that_it_came_with() {
+async fn span_continues_incoming_trace() {
     let (tracer, mut ended) = Tracer::new(&memory::env(1), 0);
     let span = tracer.begin(Some(parent()), "first", SpanKind::Server);
-    let span = span.expect("it is sampled");
+    let span = span.expect("the parent is sampled");
     let next = tracer.after(span.trace(), "second", SpanKind::Consumer);
     drop(next);
     tokio::time::advance(Duration::from_millis(3)).await;
@@ -65,7 +65,7 @@ async fn a_span_goes_on_with_the_trace_that_it_came_with() {
 }
 
 #[tokio::test]
-async fn a_share_of_what_comes_without_a_trace_begins_one_and_an_unsampled_one_never() {
+async fn sample_ratio_applies_only_without_traceparent() {
     let share = |millionths: u32| {
         let (tracer, _ended) = Tracer::new(&memory::env(2), millionths);
         let begun = (0..10_000).filter(|_| tracer.begin(None, "x", SpanKind::Server).is_some());
@@ -85,7 +85,7 @@ async fn a_share_of_what_comes_without_a_trace_begins_one_and_an_unsampled_one_n
 }
 
 #[tokio::test]
-async fn spans_that_nobody_takes_are_dropped_and_counted() {
+async fn spans_are_dropped_and_counted_when_queue_is_full() {
     let (tracer, ended) = Tracer::new(&memory::env(3), 1_000_000);
     for _ in 0..SPANS_MAX + 7 {
         drop(tracer.begin(None, "x", SpanKind::Server));
@@ -95,7 +95,7 @@ async fn spans_that_nobody_takes_are_dropped_and_counted() {
 }
 
 #[tokio::test]
-async fn an_entry_of_long_ago_is_not_shown_again() {
+async fn replayed_entry_is_not_traced_again() {
     let env = memory::env(4);
     let (tracer, mut ended) = Tracer::new(&env, 0);
     let TraceParent::Sampled(cause) = parent() else {
@@ -107,5 +107,5 @@ async fn an_entry_of_long_ago_is_not_shown_again() {
     drop(tracer.applied(cause, Instant::now(), now_ms));
     let span = ended.try_recv().unwrap();
     assert_eq!(span.link, Some(cause));
-    assert_ne!(span.trace.id, cause.id, "replicas do not repeat the trace");
+    assert_ne!(span.trace.id, cause.id, "an apply span starts its own trace");
 }

@@ -1,15 +1,16 @@
-//! What the process uses of its machine, as a seam: it is shown, and nothing is decided by it.
-//! Promise: what the system does not say is `None`.
-//! Not here: how it is shown (`node`).
+//! The abstraction for a process's resource usage.
+//!
+//! The values are only reported and never affect behavior. A value is `None` if the operating
+//! system does not provide it.
 
-/// What the system says of this process. Several nodes of one process share it.
+/// Reports the resource usage of this process. Nodes that share a process report the same values.
 pub trait Usage: Send + Sync + 'static {
-    /// User and system time, seconds.
+    /// Returns the user plus system CPU time in seconds.
     fn cpu_seconds(&self) -> Option<f64>;
 
-    /// Resident memory, bytes.
+    /// Returns the resident memory in bytes.
     fn resident_bytes(&self) -> Option<u64>;
 
-    /// Open file descriptors.
+    /// Returns the number of open file descriptors.
     fn open_files(&self) -> Option<u64>;
 }

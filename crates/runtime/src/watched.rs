@@ -1,10 +1,9 @@
-//! Waiting for what somebody else tells.
-//! Promise: who has nobody left to hear waits on, and does not ask again and again.
+//! A helper for waiting on watch channels in `select!` loops.
 
 use tokio::sync::watch;
 
-/// Resolves when a watched value has changed; never once nobody can change it any more, so that a loop over several things does not
-/// spin on the one that has ended.
+/// Waits until the watched value changes. If all senders are dropped, this never completes, so a
+/// `select!` loop does not spin on the closed channel.
 pub async fn changed<T>(watched: &mut watch::Receiver<T>) {
     if watched.changed().await.is_err() {
         std::future::pending::<()>().await;
@@ -20,12 +19,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_nobody_left_to_hear_waits_on() {
+    async fn changed_stays_pending_after_the_sender_is_dropped() {
         let (tell, mut watched) = watch::channel(1);
         tell.send_replace(2);
         changed(&mut watched).await;
         drop(tell);
         let more = timeout(Duration::from_secs(1), changed(&mut watched)).await;
-        assert!(more.is_err(), "it would be asked again at once");
+        assert!(more.is_err(), "completing here would make the caller spin");
     }
 }

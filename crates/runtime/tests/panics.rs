@@ -1,4 +1,4 @@
-//! What a process says of a panic: the hook is the process's own, so that this claim has a process to itself.
+//! Tests the panic hook. The hook is process-wide, so this test has its own binary.
 
 use std::io;
 use std::panic::catch_unwind;
@@ -11,7 +11,7 @@ impl io::Write for Memory {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0
             .lock()
-            .expect("no panic while it is held")
+            .expect("the lock is not poisoned")
             .extend_from_slice(bytes);
         Ok(bytes.len())
     }
@@ -22,7 +22,7 @@ impl io::Write for Memory {
 }
 
 #[test]
-fn the_log_names_the_line_of_a_panic_and_nothing_that_it_said() {
+fn panic_log_has_the_location_but_not_the_message() {
     let memory = Memory::default();
     let out = memory.clone();
     let subscriber = tracing_subscriber::fmt()

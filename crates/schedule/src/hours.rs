@@ -1,6 +1,8 @@
-//! Hours: the periods of a week in a time zone, and the dates that differ.
-//! Promise: says whether an instant is within them and until when, or when they begin again; looks a year ahead at most.
-//! Not here: how they are written (`text`), who works them (`roster`).
+//! Weekly opening hours or shifts in a time zone, with exceptions for specific dates.
+//!
+//! `Hours` reports whether an instant falls inside a period and when that next changes. It looks at
+//! most one year ahead. The rule syntax is parsed in `parser`, and `roster` assigns shifts to
+//! agents.
 
 use std::collections::BTreeMap;
 
@@ -9,51 +11,57 @@ use jiff::civil::Date;
 use crate::text::{DAYS, Day, Fault, HoursError, Period, parse};
 use crate::zone::{DAY_MIN, Zone};
 
-/// Most rules of one set of hours: seven days and the holidays of some years.
+/// Maximum number of rules in one `Hours`: enough for seven weekdays and several years of holidays.
 const RULES_MAX: usize = 128;
-/// Most dates that differ: two years of them.
+/// Maximum number of date exceptions, equal to two full years.
 const DATES_MAX: usize = 732;
-/// How far ahead an edge is looked for: a year and a day, so that a yearly one is found.
+/// Number of days to search for the next opening or closing. It is just over a year, so that annual
+/// events are found.
 const AHEAD_DAYS: u32 = 367;
 
-/// Opening hours of a queue, or the shifts of a pattern: weekly periods as the clock of a time zone shows them, and dates
-/// with other periods or none. A date replaces what begins on it; what began the evening before still ends as planned.
+/// The opening hours of a queue or the shifts of a shift pattern.
+///
+/// Consists of weekly periods in the local time of a time zone, plus specific dates that have
+/// different periods or none. A date exception replaces only the periods that start on that date.
+/// An overnight period from the previous day still ends as scheduled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hours {
     zone: Zone,
-    /// From Monday, each in order.
+    /// The periods of each weekday, Monday first, each sorted by start time.
     week: [Vec<Period>; 7],
     dates: BTreeMap<Date, Vec<Period>>,
 }
 
-/// What hours say about an instant. It stays so until the instant that it names.
+/// Whether an instant is inside the opening hours, and when that next changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// Within the hours.
+    /// The instant is inside the opening hours.
     Open {
-        /// At this instant they are over; `None`: not within a year.
+        /// The closing time in Unix milliseconds, or `None` if it is more than a year away.
         until_ms: Option<u64>,
     },
-    /// Outside them.
+    /// The instant is outside the opening hours.
     Closed {
-        /// At this instant they begin; `None`: not within a year.
+        /// The next opening time in Unix milliseconds, or `None` if it is more than a year away.
         opens_ms: Option<u64>,
     },
 }
 
 impl Opening {
-    /// Whether it is open.
+    /// Returns true for `Open`.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Open { .. })
     }
 }
 
 impl Hours {
-    /// Reads hours in `zone`, a rule a text: days, then times.
+    /// Parses opening hours in `zone`. Each string is one rule: days followed by times.
     ///
-    /// Days are `mon` to `sun`, a range as `mon-fri`, `daily`, a date as `2026-12-24` or dates from and to as
-    /// `2026-12-24..2026-12-26`, several with commas. Times are `08:00-12:00, 13:00-17:00`, or `closed` (or `off`). A
-    /// period that ends before it begins ends on the next day. A day stands in one rule, so that no rule hides another.
+    /// Days are a comma-separated list of weekdays (`mon` to `sun`), weekday ranges (`mon-fri`),
+    /// `daily`, dates (`2026-12-24`) or date ranges (`2026-12-24..2026-12-26`). Times are periods
+    /// such as `08:00-12:00, 13:00-17:00`, or `closed` (or `off`). A period whose end is earlier
+    /// than its start ends on the next day. Each day may appear in only one rule, so that rules
+    /// cannot shadow each other.
     ///
     /// ```
     /// use schedule::{Hours, Zone};
@@ -76,7 +84,7 @@ impl Hours {
         for (at, text) in rules.into_iter().enumerate() {
             if at == RULES_MAX {
                 let fault = format!("more than {RULES_MAX} rules");
-                return Err(Fault::at(1, fault, "leave out dates that have passed").in_rule(at));
+                return Err(Fault::at(1, fault, "remove dates that are in the past").in_rule(at));
             }
             hours
                 .add(text, at, &mut weekly)
@@ -89,7 +97,7 @@ impl Hours {
             .chain(hours.dates.values())
             .all(Vec::is_empty);
         if never {
-            let instead = "write when it is open, as \"daily 00:00-24:00\"";
+            let instead = "add an open period, such as \"daily 00:00-24:00\"";
             return Err(Fault::at(1, "never open", instead).in_rule(count.saturating_sub(1)));
         }
         Ok(hours)
@@ -111,28 +119,32 @@ impl Hours {
             };
             if let Some(day) = twice {
                 let instead =
-                    "write all periods of a day in one rule, as \"mon 08:00-12:00, 13:00-17:00\"";
+                    "put all periods of a day in one rule, such as \"mon 08:00-12:00, 13:00-17:00\"";
                 return Err(Fault::at(
                     column,
-                    format!("{day} has its times already"),
+                    format!("{day} is listed more than once"),
                     instead,
                 ));
             }
             if self.dates.len() > DATES_MAX {
                 let fault = format!("more than {DATES_MAX} dates");
-                return Err(Fault::at(column, fault, "leave out those that have passed"));
+                return Err(Fault::at(column, fault, "remove dates that are in the past"));
             }
         }
         Ok(())
     }
 
-    /// The zone in which they are written.
+    /// Returns the time zone of these hours.
     pub fn zone(&self) -> &Zone {
         &self.zone
     }
 
-    /// What they say about this instant of Unix time. Allocates nothing. Hours that go on for most of a year are looked
-    /// through day by day, in some 10 us: who asks often keeps the answer until the instant that it names.
+    /// Returns whether the hours are open at `at_ms` (Unix milliseconds), and when that next
+    /// changes.
+    ///
+    /// Does not allocate. Hours that stay open for most of a year are scanned day by day, which
+    /// takes about 10 µs, so frequent callers should cache the result until the time of the next
+    /// change.
     pub fn at(&self, at_ms: u64) -> Opening {
         let mut until = None;
         for (from_ms, until_ms) in self.open_from(at_ms) {
@@ -147,7 +159,8 @@ impl Hours {
                         until_ms: Some(end),
                     };
                 }
-                // What ends by now does not count; what goes on past the year has no end.
+                // Skip periods that have already ended. A period that outlasts the search window
+                // has no end.
                 _ if until_ms.is_some_and(|end| end <= at_ms) => {}
                 _ => until = Some(until_ms),
             }
@@ -158,11 +171,16 @@ impl Hours {
         }
     }
 
-    /// Periods in order from the day before `at_ms` on, as instants: those that touch on the wall are one, those that a
-    /// skipped hour joins are still two. The last has no end if it goes on past the days looked at.
+    /// Returns the open periods in order, as Unix milliseconds, starting from the day before
+    /// `at_ms`.
+    ///
+    /// Periods that are adjacent in local time are merged. Periods that are adjacent only because a
+    /// DST change skips the gap between them stay separate. The last period has no end if it
+    /// outlasts the search window.
     fn open_from(&self, at_ms: u64) -> impl Iterator<Item = (u64, Option<u64>)> {
-        // A clock that goes back over midnight shows yesterday's date while today's periods have begun; and a period of
-        // the day before may still last.
+        // Start one day early, because an overnight period from the previous day may still be open.
+        // Also, a clock that is set back across midnight shows yesterday's date after today's
+        // periods have started.
         let first = self.zone.date(at_ms).yesterday().ok();
         let walls = first.map(|first| Walls::new(self, first));
         walls.into_iter().flatten().filter_map(move |wall| {
@@ -178,7 +196,8 @@ impl Hours {
         })
     }
 
-    /// The periods that begin on `date`, as instants; those that the clock skips are left out.
+    /// Returns the periods that start on `date`, as Unix milliseconds. Omits periods that a DST
+    /// change skips entirely.
     pub(crate) fn on(&self, date: Date) -> impl Iterator<Item = (u64, u64)> {
         let periods = self.periods(date).iter();
         periods.filter_map(move |period| {
@@ -199,14 +218,17 @@ impl Hours {
     }
 }
 
-/// The periods from a date on, in minutes on the wall from its midnight; those that touch or overlap are one. Working on
-/// the wall, it asks the time zone for edges alone, and not for each midnight of hours that never end.
+/// Iterates over the periods from a start date, in minutes of local time since that date's
+/// midnight, merging adjacent and overlapping periods.
+///
+/// Merging in local time means that only real openings and closings need a time zone lookup, rather
+/// than every midnight of 24/7 hours.
 struct Walls<'a> {
     hours: &'a Hours,
     date: Date,
-    /// Days since the first one.
+    /// Number of days since the start date.
     day: u32,
-    /// Of the day's periods, how many are done.
+    /// Number of the current day's periods that have been consumed.
     done: usize,
 }
 
@@ -220,7 +242,7 @@ impl<'a> Walls<'a> {
         }
     }
 
-    /// The next period without joining, left in place.
+    /// Returns the next unmerged period without consuming it.
     fn peek(&mut self) -> Option<Period> {
         while self.day <= AHEAD_DAYS {
             if let Some(period) = self.hours.periods(self.date).get(self.done) {

@@ -1,12 +1,13 @@
-//! Tests of hours: what their text means, what it refuses, and days on which the clock changes.
-//! Promise: instants are compared with those of the calendar, written as a clock and an offset.
-//! Not here: shifts of agents (`roster_test`).
+//! Tests for opening hours: rule semantics, parse errors and DST changes.
+//!
+//! Expected instants are written as a local time with a UTC offset. Agent shifts are tested in
+//! `roster_test`.
 
 use proptest::prelude::*;
 
 use crate::{Hours, Opening, Zone};
 
-/// `2026-11-23T10:00+01` as milliseconds.
+/// Parses a timestamp such as `2026-11-23T10:00+01` into Unix milliseconds.
 pub(crate) fn at(text: &str) -> u64 {
     let at: jiff::Timestamp = text.parse().unwrap();
     at.as_millisecond().unsigned_abs()
@@ -29,7 +30,7 @@ fn closed(opens: &str) -> Opening {
 }
 
 #[test]
-fn a_queue_is_open_until_its_hours_end_and_then_closed_until_they_begin() {
+fn reports_next_opening_and_closing_time() {
     let hours = hours(
         "Europe/Berlin",
         &["mon-fri 08:00-12:00, 13:00-20:00", "sat 10:00-14:00"],
@@ -47,7 +48,7 @@ fn a_queue_is_open_until_its_hours_end_and_then_closed_until_they_begin() {
 }
 
 #[test]
-fn a_night_line_is_open_over_midnight_and_hours_that_touch_are_one() {
+fn overnight_and_adjacent_periods_are_merged() {
     let night = hours(
         "Asia/Shanghai",
         &["fri 22:00-06:00", "sat 06:00-24:00", "sun 00:00-01:00"],
@@ -63,7 +64,7 @@ fn a_night_line_is_open_over_midnight_and_hours_that_touch_are_one() {
 }
 
 #[test]
-fn a_date_replaces_what_begins_on_it_and_not_the_night_before() {
+fn date_exception_does_not_affect_previous_overnight_period() {
     let hours = hours(
         "Europe/Berlin",
         &[
@@ -88,7 +89,7 @@ fn a_date_replaces_what_begins_on_it_and_not_the_night_before() {
 }
 
 #[test]
-fn what_never_changes_within_a_year_has_no_edge() {
+fn no_next_change_is_reported_beyond_one_year() {
     let always = hours("America/New_York", &["daily 00:00-24:00"]);
     assert_eq!(
         always.at(at("2026-03-08T02:00Z")),
@@ -107,8 +108,9 @@ fn what_never_changes_within_a_year_has_no_edge() {
 }
 
 #[test]
-fn a_skipped_time_is_the_change_and_a_repeated_one_its_first_coming() {
-    // New York, 2026-03-08: after 01:59:59 comes 03:00. 2026-11-01: after 01:59:59 comes 01:00 again.
+fn skipped_time_maps_to_dst_change_and_repeated_time_to_first_occurrence() {
+    // In New York, 01:59:59 is followed by 03:00 on 2026-03-08, and by a second 01:00 on
+    // 2026-11-01.
     let early = hours("America/New_York", &["daily 02:30-05:00"]);
     assert_eq!(
         early.at(at("2026-03-08T01:59-05")),
@@ -123,13 +125,13 @@ fn a_skipped_time_is_the_change_and_a_repeated_one_its_first_coming() {
         late.at(at("2026-11-01T01:00-05")),
         closed("2026-11-02T00:00-05")
     );
-    // Hours that the clock skips altogether do not come that day.
+    // A period that the DST change skips entirely does not occur that day.
     let lost = hours("America/New_York", &["sun 02:10-02:50"]);
     assert_eq!(
         lost.at(at("2026-03-08T01:00-05")),
         closed("2026-03-15T02:10-04")
     );
-    // A pause that the clock skips is none.
+    // A break that the DST change skips entirely does not interrupt the opening hours.
     let paused = hours("America/New_York", &["sun 00:00-02:00, 03:00-05:00"]);
     assert_eq!(
         paused.at(at("2026-03-08T01:00-05")),
@@ -138,14 +140,15 @@ fn a_skipped_time_is_the_change_and_a_repeated_one_its_first_coming() {
 }
 
 #[test]
-fn a_day_that_a_zone_skipped_has_no_hours_and_one_that_came_twice_has_them_once() {
-    // Samoa went over the date line: after 2011-12-29 came the 31st.
+fn skipped_day_has_no_hours_and_repeated_day_has_them_once() {
+    // Samoa moved across the date line: 2011-12-29 was followed by 2011-12-31.
     let samoa = hours("Pacific/Apia", &["daily 08:00-09:00"]);
     assert_eq!(
         samoa.at(at("2011-12-29T09:00-10")),
         closed("2011-12-31T08:00+14")
     );
-    // St. John's went back from 00:01 to 23:01 of the day before: the new day had begun already.
+    // St. John's set its clocks back from 00:01 to 23:01 of the previous day, after the new day's
+    // period had started.
     let newfoundland = hours("America/St_Johns", &["sun 00:00-08:00"]);
     assert_eq!(
         newfoundland.at(at("2010-11-06T23:30-03:30")),
@@ -154,7 +157,7 @@ fn a_day_that_a_zone_skipped_has_no_hours_and_one_that_came_twice_has_them_once(
 }
 
 #[test]
-fn a_fault_says_where_it_is_and_what_to_write_instead() {
+fn parse_error_reports_position_and_hint() {
     let told = |rules: &[&str]| {
         let zone = Zone::named("UTC").unwrap();
         Hours::parse(zone, rules.iter().copied())
@@ -165,62 +168,64 @@ fn a_fault_says_where_it_is_and_what_to_write_instead() {
     for (rules, fault) in [
         (
             &["monday 08:00-20:00"][..],
-            "rule 1, column 1: \"monday\" is no day; write \"mon\"",
+            "rule 1, column 1: \"monday\" is not a valid day; use \"mon\"",
         ),
         (
             &[daily, "2026-12-25, 2026-02-30 closed"],
-            "rule 2, column 13: \"2026-02-30\" is no date; write year, month and day as \"2026-12-25\"",
+            "rule 2, column 13: \"2026-02-30\" is not a valid date; use YYYY-MM-DD, such as \"2026-12-25\"",
         ),
         (
             &["mon 08:00-25:00"],
-            "rule 1, column 11: \"25:00\" is no time; write two digits each, from \"00:00\" to \"24:00\"",
+            "rule 1, column 11: \"25:00\" is not a valid time; use HH:MM, from \"00:00\" to \"24:00\"",
         ),
         (
             &["mon 8:00 - 12:00"],
-            "rule 1, column 5: \"8:00\" has no end; write as \"08:00-20:00\", without spaces",
+            "rule 1, column 5: \"8:00\" has no end time; use the form \"08:00-20:00\", without spaces",
         ),
         (
             &["mon 08:00-08:00"],
-            "rule 1, column 5: \"08:00-08:00\" is no period; write the whole day as \"00:00-24:00\"",
+            "rule 1, column 5: \"08:00-08:00\" is not a valid period; use \"00:00-24:00\" for the whole day",
         ),
         (
             &["mon 08:00-12:00, 11:00-13:00"],
-            "rule 1, column 18: \"11:00-13:00\" begins before the period before it has ended; write a day's periods in order, without overlap",
+            "rule 1, column 18: \"11:00-13:00\" starts before the previous period ends; list a \
+             day's periods in order, without overlap",
         ),
         (
             &["mon-fri 08:00-12:00", "fri 13:00-14:00"],
-            "rule 2, column 1: fri has its times already; write all periods of a day in one rule, as \"mon 08:00-12:00, 13:00-17:00\"",
+            "rule 2, column 1: fri is listed more than once; put all periods of a day in one \
+             rule, such as \"mon 08:00-12:00, 13:00-17:00\"",
         ),
         (
             &["08:00-20:00"],
-            "rule 1, column 1: \"08:00-20:00\" without a day before it; write as \"mon-fri 08:00-20:00\"",
+            "rule 1, column 1: \"08:00-20:00\" is not preceded by a day; use the form \"mon-fri 08:00-20:00\"",
         ),
         (
             &["mon 08:00-20:00 tue"],
-            "rule 1, column 17: \"tue\" after the times; write other days as a rule of their own",
+            "rule 1, column 17: unexpected \"tue\" after the times; put other days in a separate rule",
         ),
         (
             &["mon 08:00-20:00 closed"],
-            "rule 1, column 17: \"closed\" beside times; write one or the other",
+            "rule 1, column 17: \"closed\" cannot be combined with times; use one or the other",
         ),
         (
             &["mon"],
-            "rule 1, column 4: no times; write as \"mon-fri 08:00-20:00\"",
+            "rule 1, column 4: missing times; use the form \"mon-fri 08:00-20:00\"",
         ),
         (
             &["2026-12-25 closed"],
-            "rule 1, column 1: never open; write when it is open, as \"daily 00:00-24:00\"",
+            "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\"",
         ),
         (
             &[],
-            "rule 1, column 1: never open; write when it is open, as \"daily 00:00-24:00\"",
+            "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\"",
         ),
     ] {
         assert_eq!(told(rules), fault);
     }
 }
 
-/// Texts near to rules, and any text at all.
+/// Generates both nearly valid rules and arbitrary strings.
 fn rule_text() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-z0-9:., -]{0,40}",
@@ -231,7 +236,7 @@ fn rule_text() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn no_text_and_no_instant_makes_it_panic(
+    fn arbitrary_rules_and_instants_do_not_panic(
         rules in proptest::collection::vec(rule_text(), 0..4),
         at_ms in any::<u64>(),
         near_ms in 0..4_102_444_800_000_u64,
@@ -239,7 +244,7 @@ proptest! {
         let zone = Zone::named("America/St_Johns").unwrap();
         if let Ok(hours) = Hours::parse(zone, rules.iter().map(String::as_str)) {
             hours.at(at_ms);
-            // An edge lies ahead, and there the answer changes.
+            // The next change is in the future, and the state does change at that instant.
             if let Opening::Open { until_ms: Some(edge) } = hours.at(near_ms) {
                 prop_assert!(edge > near_ms && !hours.at(edge).is_open());
             }

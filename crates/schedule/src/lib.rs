@@ -1,16 +1,24 @@
-//! Opening hours and shifts: weekly wall time in a time zone, and what it means at an instant.
-//! Promise: pure functions of their arguments and of the time zone database that is linked in; no clock, no files.
-//! Instants are milliseconds of Unix time. Nothing panics on any text or instant, and every search ends.
-//! Not here: whose hours they are and what a closed queue says (`domain`), when somebody asks (`conversation`).
+//! Opening hours and agent shifts, defined as weekly local times in a time zone.
 //!
-//! # Edges and changes of the clock
+//! `Zone` converts between instants and local time. `Hours` holds the weekly periods and date
+//! exceptions of one queue or shift pattern. `Roster` assigns shift patterns to agents. The `acd`
+//! crate decides what a closed queue or an ending shift means for routing, and the `actors` crate
+//! decides when to check.
 //!
-//! Every period is half-open: at its end it is over. Each edge is a time on the wall, and happens once:
-//! - a time that the clock skips is the moment of the change;
-//! - a time that comes twice is its first coming.
+//! All functions are pure: they depend only on their arguments and the bundled time zone database,
+//! and never read a clock or a file. Instants are Unix milliseconds. No input causes a panic, and
+//! every search is bounded.
 //!
-//! So what ends at 14:00 and what begins at 14:00 meet without gap or overlap on every day of every zone. Eight hours
-//! are eight hours on the wall: a night shift lasts seven hours where the clock goes forward, and nine where it goes back.
+//! # Period boundaries and daylight saving time (DST)
+//!
+//! Every period is half-open: it includes its start and excludes its end. Each boundary is a local
+//! time that maps to exactly one instant:
+//! - A local time that a DST change skips maps to the instant of the change.
+//! - A local time that occurs twice maps to its first occurrence.
+//!
+//! A period that ends at 14:00 and one that starts at 14:00 therefore meet without a gap or overlap
+//! on every day in every zone. Durations follow local time: an eight-hour night shift lasts seven
+//! hours when the clocks go forward and nine when they go back.
 
 mod hours;
 mod roster;

@@ -1,6 +1,8 @@
-//! The roster: who works which shifts, how long somebody has rested, and what is too much.
-//! Promise: too little rest and overtime are marked, never refused; an agent without shifts is not off duty, but unplanned.
-//! Not here: the periods of a shift (`hours`), who gets an offer (`domain`).
+//! The roster: each agent's shifts, rest time and working-time warnings.
+//!
+//! Short rest and overtime produce warnings but are never rejected. An agent without shifts is
+//! unscheduled, which is different from being off shift. The periods of a shift are defined in
+//! `hours`, and the `acd` crate decides which agent receives an offer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,51 +13,53 @@ use jiff::civil::Date;
 use crate::hours::{Hours, Opening};
 use crate::zone::{day_after, monday_of};
 
-/// Most lines of a roster: 10,000 agents with two patterns each.
+/// Maximum number of roster entries: 10,000 agents with two shift patterns each.
 const LINES_MAX: usize = 20_000;
-/// Most patterns of one agent.
+/// Maximum number of shift patterns per agent.
 const LINES_PER_AGENT_MAX: usize = 8;
-/// Most shifts that are joined into one duty, one following the other at once.
+/// Maximum number of back-to-back shifts that are merged into one on-shift period.
 const JOINED_MAX: usize = 16;
-/// Most weeks that are looked through for marks.
+/// Maximum number of weeks to scan for warnings.
 const WEEKS_MAX: u32 = 13;
-/// How far back the end of a last shift is looked for.
+/// Number of days to search backward for the end of the previous shift.
 const BACK_DAYS: u32 = 8;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Who works when. `A` is the agent's id.
+/// The shift patterns assigned to each agent. `A` is the agent ID type.
 #[derive(Debug, Clone)]
 pub struct Roster<A> {
     shifts: BTreeMap<A, Vec<Arc<Hours>>>,
     lines: usize,
 }
 
-/// The roster, or an agent's part of it, is full.
+/// The roster has reached its total or per-agent entry limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a roster has at most {LINES_MAX} lines, and {LINES_PER_AGENT_MAX} for one agent")]
+#[error("a roster can have at most {LINES_MAX} entries, and at most {LINES_PER_AGENT_MAX} per agent")]
 pub struct RosterFull;
 
-/// What the roster says of an agent at an instant.
+/// Whether an agent is on shift at a given instant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Duty {
-    /// The roster has no line for the agent: it neither binds nor frees.
+    /// The agent has no roster entry, so shifts do not restrict them.
     Unplanned,
-    /// On shift.
+    /// The agent is on shift.
     On {
-        /// At this instant the shift is over; `None`: not within a year.
+        /// The end of the shift in Unix milliseconds, or `None` if it is more than a year away.
         until_ms: Option<u64>,
     },
-    /// Not on shift.
+    /// The agent is off shift.
     Off {
-        /// At this instant the next shift begins; `None`: not within a year.
+        /// The start of the next shift in Unix milliseconds, or `None` if it is more than a year
+        /// away.
         next_ms: Option<u64>,
     },
 }
 
 impl Duty {
-    /// Whether work that is expected to take `work_ms` from `now_ms` on ends within the shift. Who is unplanned has all
-    /// the time there is, who is off has none.
+    /// Returns true if work that starts at `now_ms` and is expected to take `work_ms` finishes
+    /// within the shift. Always true for an unscheduled agent and always false for an agent who is
+    /// off shift.
     pub fn has_room(self, now_ms: u64, work_ms: u64) -> bool {
         match self {
             Self::Unplanned | Self::On { until_ms: None } => true,
@@ -67,17 +71,17 @@ impl Duty {
     }
 }
 
-/// From where on a plan is marked.
+/// Working-time limits beyond which a schedule produces warnings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Least rest between two shifts, in milliseconds.
+    /// Minimum rest between two shifts, in milliseconds.
     pub rest_ms: u64,
-    /// Most planned time in a week from Monday to Sunday, in milliseconds.
+    /// Maximum scheduled time per week (Monday to Sunday), in milliseconds.
     pub week_ms: u64,
 }
 
 impl Default for Limits {
-    /// 11 hours of rest (Directive 2003/88/EC, article 3) and 40 hours a week.
+    /// Returns 11 hours of rest (Directive 2003/88/EC, article 3) and 40 hours per week.
     fn default() -> Self {
         Self {
             rest_ms: 11 * HOUR_MS,
@@ -86,26 +90,28 @@ impl Default for Limits {
     }
 }
 
-/// Something in an agent's plan that a planner should see.
+/// A working-time problem in an agent's schedule that a workforce planner should review.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// A shift begins too soon after the one before it. Shifts that touch have no rest between them.
+    /// A shift starts too soon after the previous one. Back-to-back shifts count as zero rest.
     ShortRest {
-        /// When it begins.
+        /// The start of the later shift, in Unix milliseconds.
         begins_ms: u64,
-        /// The rest before it.
+        /// The rest before that shift, in milliseconds.
         rest_ms: u64,
     },
-    /// A week has more planned time than it should. A shift counts in the week in which it begins, breaks do not count.
+    /// A week's scheduled time exceeds the limit. A shift counts toward the week in which it
+    /// starts, and breaks are excluded.
     Overtime {
-        /// When the week's first shift begins.
+        /// The start of the week's first shift, in Unix milliseconds.
         begins_ms: u64,
-        /// The time over the limit.
+        /// The time in excess of the limit, in milliseconds.
         over_ms: u64,
     },
 }
 
-/// A period that is planned for an agent. Those of one line and date are one shift with breaks.
+/// One scheduled period of an agent. Periods with the same roster entry and date form one shift
+/// with breaks.
 struct Planned {
     line: usize,
     date: Date,
@@ -123,12 +129,13 @@ impl<A> Default for Roster<A> {
 }
 
 impl<A: Ord> Roster<A> {
-    /// A roster without lines: everybody is unplanned.
+    /// Creates an empty roster, in which every agent is unscheduled.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a line: `agent` works `shifts`, beside what is planned already. Those of one pattern share it.
+    /// Assigns the pattern `shifts` to `agent`, in addition to any existing entries. Agents on the
+    /// same pattern share one `Hours`. Fails if an entry limit is reached.
     pub fn add(&mut self, agent: A, shifts: Arc<Hours>) -> Result<(), RosterFull> {
         if self.lines == LINES_MAX {
             return Err(RosterFull);
@@ -142,7 +149,8 @@ impl<A: Ord> Roster<A> {
         Ok(())
     }
 
-    /// Whether `agent` is on shift at this instant of Unix time, and until when. Allocates nothing.
+    /// Returns whether `agent` is on shift at `at_ms` (Unix milliseconds), and when that next
+    /// changes. Does not allocate.
     pub fn duty(&self, agent: &A, at_ms: u64) -> Duty {
         match self.shifts.get(agent) {
             Some(lines) => duty(lines, at_ms),
@@ -150,13 +158,14 @@ impl<A: Ord> Roster<A> {
         }
     }
 
-    /// Everybody with a line, in order of their ids, and whether they are on shift.
+    /// Returns the shift status at `at_ms` of every agent in the roster, ordered by agent ID.
     pub fn duties(&self, at_ms: u64) -> impl Iterator<Item = (&A, Duty)> {
         let agents = self.shifts.iter();
         agents.map(move |(agent, lines)| (agent, duty(lines, at_ms)))
     }
 
-    /// What is too much in the plan of `agent`, in so many weeks (13 at most) from the one that `from_ms` lies in.
+    /// Returns the working-time warnings for `agent` over `weeks` weeks (at most 13), starting with
+    /// the week that contains `from_ms`.
     pub fn marks(&self, agent: &A, from_ms: u64, weeks: u32, limits: Limits) -> Vec<Mark> {
         let lines = self.shifts.get(agent).map_or(&[][..], Vec::as_slice);
         let monday = lines
@@ -166,7 +175,7 @@ impl<A: Ord> Roster<A> {
         else {
             return Vec::new();
         };
-        // One day more, for the rest before the first shift.
+        // Include the preceding Sunday, to measure the rest before the first shift.
         let planned = planned(lines, sunday, weeks.min(WEEKS_MAX) * 7 + 1);
         let mut marks = short_rests(&planned, limits.rest_ms);
         marks.extend(overtimes(&planned, limits.week_ms));
@@ -175,7 +184,8 @@ impl<A: Ord> Roster<A> {
         marks.into_iter().map(|(_, mark)| mark).collect()
     }
 
-    /// Milliseconds since the last shift of `agent`; `None`: none ended within the last week.
+    /// Returns the milliseconds since `agent` last finished a shift, or `None` if no shift ended
+    /// within the last week.
     pub fn rested_ms(&self, agent: &A, at_ms: u64) -> Option<u64> {
         let lines = self.shifts.get(agent)?;
         let today = lines.first()?.zone().date(at_ms);
@@ -194,7 +204,8 @@ fn duty(lines: &[Arc<Hours>], at_ms: u64) -> Duty {
             Opening::Closed { opens_ms } => Duty::Off { next_ms: opens_ms },
         };
     }
-    // The shifts of one line are joined already; those of several follow each other here.
+    // `Hours::at` merges consecutive shifts within one pattern. This loop merges them across
+    // patterns.
     let mut until_ms = at_ms;
     for _ in 0..JOINED_MAX {
         let mut next_ms: Option<u64> = None;
@@ -221,7 +232,7 @@ fn earliest(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     one.into_iter().chain(other).min()
 }
 
-/// All periods that begin on so many dates from `first` on, in order.
+/// Returns all periods that start within `days` days from `first`, sorted by start time.
 fn planned(lines: &[Arc<Hours>], first: Date, days: u32) -> Vec<Planned> {
     let mut planned = Vec::new();
     for date in (0..days).map_while(|day| day_after(first, day)) {
@@ -258,7 +269,7 @@ fn short_rests(planned: &[Planned], rest_ms_min: u64) -> Vec<(Date, Mark)> {
 }
 
 fn overtimes(planned: &[Planned], week_ms_max: u64) -> Vec<(Date, Mark)> {
-    // Each week's first period and its time; what is planned twice counts once.
+    // Maps each week to its first start time and total duration. Overlapping periods count once.
     let mut weeks: BTreeMap<Date, (u64, u64)> = BTreeMap::new();
     let mut done_ms = 0;
     for period in planned {

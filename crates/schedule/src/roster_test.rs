@@ -1,6 +1,8 @@
-//! Tests of the roster: shifts around the clock in every zone, room for work, marks and the reserve.
-//! Promise: every zone of the tz database is covered, in years in which clocks changed in every way they have.
-//! Not here: how hours are written (`hours_test`).
+//! Tests for the roster: 24-hour shift coverage, end-of-shift checks, working-time warnings and
+//! rest time.
+//!
+//! The coverage tests run in every zone of the tz database, in years that include every kind of
+//! clock change. Rule parsing is tested in `hours_test`.
 
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ fn on(until: &str) -> Duty {
     }
 }
 
-/// Shifts that follow each other around the clock, each by one agent, who is known by a number.
+/// Builds a roster with one numbered agent for each of `shifts`, which together cover 24 hours.
 fn around_the_clock(zone: &str, shifts: &[String]) -> Roster<usize> {
     let mut roster = Roster::new();
     for (agent, shift) in shifts.iter().enumerate() {
@@ -26,8 +28,8 @@ fn around_the_clock(zone: &str, shifts: &[String]) -> Roster<usize> {
     roster
 }
 
-/// Follows the shifts from edge to edge: at each instant exactly one agent is on, and the next begins where it ends.
-/// Returns the shifts' lengths.
+/// Steps from one shift change to the next and asserts that exactly one agent is on shift at all
+/// times. Returns the length of each shift.
 fn follow(roster: &Roster<usize>, from_ms: u64, until_ms: u64) -> Vec<u64> {
     let mut lengths = Vec::new();
     let mut at_ms = from_ms;
@@ -41,8 +43,8 @@ fn follow(roster: &Roster<usize>, from_ms: u64, until_ms: u64) -> Vec<u64> {
                 Duty::Unplanned => {}
             }
         }
-        assert_eq!(ends.len(), 1, "{} on shift at {at_ms}", ends.len());
-        // The others begin no earlier than this one ends, so nothing overlaps in between.
+        assert_eq!(ends.len(), 1, "{} agents on shift at {at_ms}", ends.len());
+        // No other shift starts before this one ends, so there is no overlap until the next step.
         assert!(next_ms >= Some(ends[0]), "overlap after {at_ms}");
         lengths.push(ends[0] - at_ms);
         at_ms = ends[0];
@@ -51,13 +53,14 @@ fn follow(roster: &Roster<usize>, from_ms: u64, until_ms: u64) -> Vec<u64> {
 }
 
 #[test]
-fn three_eight_hour_shifts_leave_neither_gap_nor_overlap_in_any_zone() {
+fn three_eight_hour_shifts_have_no_gap_or_overlap_in_any_zone() {
     let shifts = ["06:00-14:00", "14:00-22:00", "22:00-06:00"].map(|time| format!("daily {time}"));
     let mut zones = 0;
     let mut uneven = 0;
     for zone in Zone::names() {
         let roster = around_the_clock(&zone, &shifts);
-        // 2011: Samoa skipped a day, Newfoundland changed at a minute past midnight. 2026: the rules of today.
+        // In 2011, Samoa skipped a day and Newfoundland changed its clocks at 00:01. 2026 covers
+        // the current rules.
         for year in [2011, 2026] {
             let lengths = follow(
                 &roster,
@@ -72,12 +75,12 @@ fn three_eight_hour_shifts_leave_neither_gap_nor_overlap_in_any_zone() {
         zones += 1;
     }
     assert!(zones > 500, "{zones} zones");
-    // Clocks did change on the way: the shift with the change is longer or shorter than eight hours.
+    // Confirm that clock changes were exercised: a shift that spans one is not eight hours long.
     assert!(uneven > 500, "{uneven} uneven shifts");
 }
 
 #[test]
-fn a_night_shift_has_seven_or_nine_hours_when_the_clock_changes() {
+fn night_shift_lasts_seven_or_nine_hours_across_dst_change() {
     let shifts = ["06:00-14:00", "14:00-22:00", "22:00-06:00"].map(|time| format!("daily {time}"));
     let roster = around_the_clock("Europe/Berlin", &shifts);
     assert_eq!(
@@ -94,7 +97,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn shifts_with_any_edges_leave_neither_gap_nor_overlap(
+    fn arbitrary_shift_boundaries_have_no_gap_or_overlap(
         zone in any::<proptest::sample::Index>(),
         edges in proptest::collection::btree_set(0_u32..1_440, 2..6),
         year in 1971_u32..2100,
@@ -115,7 +118,7 @@ proptest! {
 }
 
 #[test]
-fn work_has_room_if_it_ends_with_the_shift_at_the_latest() {
+fn work_fits_if_it_finishes_by_end_of_shift() {
     let mut roster = Roster::new();
     let early = Arc::new(hours("Europe/Berlin", &["mon-fri 06:00-14:00"]));
     roster.add("ana", Arc::clone(&early)).unwrap();
@@ -129,10 +132,10 @@ fn work_has_room_if_it_ends_with_the_shift_at_the_latest() {
             .duty(&"ana", at("2026-11-23T14:00+01"))
             .has_room(now_ms, 0)
     );
-    // Somebody without shifts is bound by none.
+    // An agent without shifts is not restricted.
     assert_eq!(roster.duty(&"ben", now_ms), Duty::Unplanned);
     assert!(Duty::Unplanned.has_room(now_ms, HOUR_MS));
-    // A second shift right after the first is one duty.
+    // Back-to-back shifts are merged.
     roster
         .add(
             "ana",
@@ -143,7 +146,7 @@ fn work_has_room_if_it_ends_with_the_shift_at_the_latest() {
 }
 
 #[test]
-fn short_rest_and_overtime_are_marked_and_breaks_are_not() {
+fn warns_about_short_rest_and_overtime_but_not_breaks() {
     let mut roster = Roster::new();
     let shifts = hours(
         "Europe/Berlin",
@@ -175,7 +178,7 @@ fn short_rest_and_overtime_are_marked_and_breaks_are_not() {
 }
 
 #[test]
-fn the_rest_before_a_monday_is_that_since_the_sunday() {
+fn rest_before_monday_shift_accounts_for_sunday_shift() {
     let mut roster = Roster::new();
     let shifts = hours("Europe/Berlin", &["sun 22:00-06:00", "mon 14:00-22:00"]);
     roster.add("ana", Arc::new(shifts)).unwrap();
@@ -188,7 +191,7 @@ fn the_rest_before_a_monday_is_that_since_the_sunday() {
 }
 
 #[test]
-fn rest_is_counted_from_the_end_of_the_last_shift() {
+fn rest_is_measured_from_end_of_last_shift() {
     let mut roster = Roster::new();
     let early = Arc::new(hours("Europe/Berlin", &["mon-fri 06:00-14:00"]));
     roster.add("ana", early).unwrap();

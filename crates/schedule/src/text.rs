@@ -1,63 +1,65 @@
-//! The text of hours: `mon-fri 08:00-12:00, 13:00-17:00`, `2026-12-24 08:00-12:00`, `2026-12-25 closed`.
-//! Promise: one rule says days and then times; a fault names its place and what to write instead.
-//! Not here: how rules add up to a week (`hours`).
+//! Parser for opening-hours rules such as `mon-fri 08:00-12:00, 13:00-17:00`, `2026-12-24
+//! 08:00-12:00` and `2026-12-25 closed`.
+//!
+//! A rule lists days followed by times. Every error includes the column and a hint for fixing it.
+//! `hours` combines the rules into a week.
 
 use jiff::civil::Date;
 
 use crate::zone::{DAY_MIN, day_after, days_between};
 
-/// Longest text of one rule, in bytes: a year's holidays are some 20 dates of 11 bytes.
+/// Maximum length of one rule, in bytes. A year's holidays take about 20 dates of 11 bytes each.
 pub(crate) const RULE_BYTES_MAX: usize = 512;
-/// Most periods of one day: a shift has two or three.
+/// Maximum number of periods per day. A typical shift has two or three.
 const PERIODS_MAX: usize = 8;
-/// Most days from the first date of a range to its last.
+/// Maximum number of days between the first and last date of a range.
 const RANGE_DAYS_MAX: i32 = 92;
 
-/// Days as they are written, Monday first.
+/// The weekday names used in rules, Monday first.
 pub(crate) const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
-/// A fault in the text of hours, with its place.
+/// An invalid opening-hours rule, with the position of the error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("rule {rule}, column {column}: {fault}; {instead}")]
 pub struct HoursError {
-    /// Which of the texts, from 1.
+    /// The 1-based index of the rule.
     pub rule: usize,
-    /// Where in it, in characters from 1.
+    /// The 1-based column within the rule, in characters.
     pub column: usize,
-    /// What is wrong.
+    /// A description of the error.
     pub fault: String,
-    /// What to write instead.
+    /// A suggestion for fixing the error.
     pub instead: String,
 }
 
-/// A period of a day on the wall, in minutes from its midnight; half-open, may end on the next day.
+/// A half-open period in minutes of local time since midnight. It may end on the next day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Period {
-    /// 0 to 1,439.
+    /// The start minute, from 0 to 1,439.
     pub from: u32,
-    /// More than `from`, at most a day more.
+    /// The end minute: greater than `from`, by at most one day.
     pub until: u32,
 }
 
-/// A day that a rule speaks of.
+/// A day that a rule applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Day {
-    /// Of each week, 0 is Monday.
+    /// A weekday, where 0 is Monday.
     Weekly(usize),
-    /// Once.
+    /// A specific date.
     Once(Date),
 }
 
-/// What one text says.
+/// One parsed rule.
 #[derive(Debug)]
 pub(crate) struct Rule {
-    /// Its days, each with its column.
+    /// The days that the rule applies to, each with its column in the rule text.
     pub days: Vec<(Day, usize)>,
-    /// Its periods in order, without overlap; none is closed.
+    /// The periods, sorted and non-overlapping. Empty means closed.
     pub periods: Vec<Period>,
 }
 
-/// A fault before it is known which rule it is in.
+/// A parse error that does not yet have a rule index.
 pub(crate) struct Fault {
     column: usize,
     fault: String,
@@ -73,7 +75,7 @@ impl Fault {
         }
     }
 
-    /// The same in the rule at this index, from 0.
+    /// Converts this into an `HoursError` for the rule at the 0-based index `at`.
     pub(crate) fn in_rule(self, at: usize) -> HoursError {
         HoursError {
             rule: at + 1,
@@ -84,13 +86,13 @@ impl Fault {
     }
 }
 
-const EXAMPLE: &str = "write as \"mon-fri 08:00-20:00\"";
+const EXAMPLE: &str = "use the form \"mon-fri 08:00-20:00\"";
 
-/// Reads one rule.
+/// Parses one rule.
 pub(crate) fn parse(text: &str) -> Result<Rule, Fault> {
     if text.len() > RULE_BYTES_MAX {
-        let fault = format!("more than {RULE_BYTES_MAX} bytes");
-        return Err(Fault::at(1, fault, "write several rules"));
+        let fault = format!("longer than {RULE_BYTES_MAX} bytes");
+        return Err(Fault::at(1, fault, "split it into several rules"));
     }
     let mut rule = Rule {
         days: Vec::new(),
@@ -102,24 +104,24 @@ pub(crate) fn parse(text: &str) -> Result<Rule, Fault> {
         let is_closed = matches!(word, "closed" | "off");
         let timed = closed || !rule.periods.is_empty();
         if is_closed && timed {
-            let fault = format!("{word:?} beside times");
-            return Err(Fault::at(column, fault, "write one or the other"));
+            let fault = format!("{word:?} cannot be combined with times");
+            return Err(Fault::at(column, fault, "use one or the other"));
         } else if is_time && closed {
-            let fault = format!("{word:?} beside \"closed\"");
-            return Err(Fault::at(column, fault, "write one or the other"));
+            let fault = format!("{word:?} cannot be combined with \"closed\"");
+            return Err(Fault::at(column, fault, "use one or the other"));
         } else if (is_time || is_closed) && rule.days.is_empty() {
-            let fault = format!("{word:?} without a day before it");
+            let fault = format!("{word:?} is not preceded by a day");
             return Err(Fault::at(column, fault, EXAMPLE));
         } else if is_closed {
             closed = true;
         } else if is_time {
             add_period(&mut rule.periods, word, column)?;
         } else if timed {
-            let fault = format!("{word:?} after the times");
+            let fault = format!("unexpected {word:?} after the times");
             return Err(Fault::at(
                 column,
                 fault,
-                "write other days as a rule of their own",
+                "put other days in a separate rule",
             ));
         } else {
             add_days(&mut rule.days, word, column)?;
@@ -132,12 +134,12 @@ pub(crate) fn parse(text: &str) -> Result<Rule, Fault> {
         } else {
             "times"
         };
-        return Err(Fault::at(end, format!("no {missing}"), EXAMPLE));
+        return Err(Fault::at(end, format!("missing {missing}"), EXAMPLE));
     }
     Ok(rule)
 }
 
-/// The words between spaces and commas, each with its column.
+/// Splits `text` on whitespace and commas. Returns each word with its 1-based column.
 fn words(text: &str) -> impl Iterator<Item = (&str, usize)> {
     let between = |c: char| c.is_whitespace() || c == ',';
     let mut column = 1;
@@ -150,21 +152,21 @@ fn words(text: &str) -> impl Iterator<Item = (&str, usize)> {
 
 fn add_period(periods: &mut Vec<Period>, word: &str, column: usize) -> Result<(), Fault> {
     let Some((from_text, until_text)) = word.split_once('-') else {
-        let fault = format!("{word:?} has no end");
+        let fault = format!("{word:?} has no end time");
         return Err(Fault::at(
             column,
             fault,
-            "write as \"08:00-20:00\", without spaces",
+            "use the form \"08:00-20:00\", without spaces",
         ));
     };
     let from = time(from_text, column)?;
     let mut until = time(until_text, column + from_text.chars().count() + 1)?;
     if from == until || from == DAY_MIN {
-        let fault = format!("{word:?} is no period");
+        let fault = format!("{word:?} is not a valid period");
         return Err(Fault::at(
             column,
             fault,
-            "write the whole day as \"00:00-24:00\"",
+            "use \"00:00-24:00\" for the whole day",
         ));
     }
     if until < from {
@@ -173,22 +175,22 @@ fn add_period(periods: &mut Vec<Period>, word: &str, column: usize) -> Result<()
     if let Some(before) = periods.last()
         && from < before.until
     {
-        let fault = format!("{word:?} begins before the period before it has ended");
+        let fault = format!("{word:?} starts before the previous period ends");
         return Err(Fault::at(
             column,
             fault,
-            "write a day's periods in order, without overlap",
+            "list a day's periods in order, without overlap",
         ));
     }
     if periods.len() == PERIODS_MAX {
         let fault = format!("more than {PERIODS_MAX} periods");
-        return Err(Fault::at(column, fault, "leave some out"));
+        return Err(Fault::at(column, fault, "use fewer periods"));
     }
     periods.push(Period { from, until });
     Ok(())
 }
 
-/// Reads `08:00` as minutes; `24:00` is the day's end.
+/// Parses a time such as `08:00` into minutes since midnight. `24:00` is the end of the day.
 fn time(text: &str, column: usize) -> Result<u32, Fault> {
     let number = |part: &str| {
         let digits = part.len() == 2 && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -200,8 +202,8 @@ fn time(text: &str, column: usize) -> Result<u32, Fault> {
         .filter(|(_, minute)| *minute < 60)
         .map(|(hour, minute)| hour * 60 + minute);
     minute.filter(|minute| *minute <= DAY_MIN).ok_or_else(|| {
-        let instead = "write two digits each, from \"00:00\" to \"24:00\"";
-        Fault::at(column, format!("{text:?} is no time"), instead)
+        let instead = "use HH:MM, from \"00:00\" to \"24:00\"";
+        Fault::at(column, format!("{text:?} is not a valid time"), instead)
     })
 }
 
@@ -216,7 +218,7 @@ fn add_days(days: &mut Vec<(Day, usize)>, word: &str, column: usize) -> Result<(
     };
     let first_day = weekday(first, column)?;
     let last_day = weekday(last, column + first.chars().count() + 1)?;
-    // `sat-mon` goes over the week's end.
+    // A range such as `sat-mon` wraps around the end of the week.
     let count = (last_day + 7 - first_day) % 7 + 1;
     days.extend((first_day..first_day + count).map(|day| (Day::Weekly(day % 7), column)));
     Ok(())
@@ -227,10 +229,10 @@ fn weekday(text: &str, column: usize) -> Result<usize, Fault> {
     known.ok_or_else(|| {
         let meant = DAYS.iter().find(|day| text.starts_with(**day));
         let instead = match meant {
-            Some(day) => format!("write \"{day}\""),
-            None => "write \"mon\" to \"sun\", \"daily\" or a date as \"2026-12-25\"".to_owned(),
+            Some(day) => format!("use \"{day}\""),
+            None => "use \"mon\" to \"sun\", \"daily\" or a date such as \"2026-12-25\"".to_owned(),
         };
-        Fault::at(column, format!("{text:?} is no day"), instead)
+        Fault::at(column, format!("{text:?} is not a valid day"), instead)
     })
 }
 
@@ -240,11 +242,11 @@ fn add_dates(days: &mut Vec<(Day, usize)>, word: &str, column: usize) -> Result<
     let last = date(last_text, column + first_text.chars().count() + 2)?;
     let apart = days_between(first, last);
     if !(0..=RANGE_DAYS_MAX).contains(&apart) {
-        let fault = format!("{word:?} ends before it begins, or spans over {RANGE_DAYS_MAX} days");
+        let fault = format!("{word:?} ends before it starts or spans more than {RANGE_DAYS_MAX} days");
         return Err(Fault::at(
             column,
             fault,
-            "write as \"2026-12-24..2026-12-26\"",
+            "use the form \"2026-12-24..2026-12-26\"",
         ));
     }
     let dates = (0..=apart.unsigned_abs()).filter_map(|days| day_after(first, days));
@@ -252,7 +254,7 @@ fn add_dates(days: &mut Vec<(Day, usize)>, word: &str, column: usize) -> Result<
     Ok(())
 }
 
-/// Reads `2026-12-25` and nothing else.
+/// Parses a date in strict `YYYY-MM-DD` format.
 fn date(text: &str, column: usize) -> Result<Date, Fault> {
     let whole = text.len() == 10 && text.bytes().filter(|byte| *byte == b'-').count() == 2;
     let known = whole.then(|| {
@@ -266,7 +268,7 @@ fn date(text: &str, column: usize) -> Result<Date, Fault> {
         Date::new(year, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()
     });
     known.flatten().ok_or_else(|| {
-        let fault = format!("{text:?} is no date");
-        Fault::at(column, fault, "write year, month and day as \"2026-12-25\"")
+        let fault = format!("{text:?} is not a valid date");
+        Fault::at(column, fault, "use YYYY-MM-DD, such as \"2026-12-25\"")
     })
 }

@@ -1,6 +1,7 @@
-//! Time zones: what the clock on the wall says at an instant, and when it says a given time.
-//! Promise: a later time on the wall is never an earlier instant, on days when the clock changes too.
-//! Not here: which hours are open or staffed (`hours`, `roster`).
+//! Time zones: conversion between instants and local time.
+//!
+//! Invariant: the conversion from local time is monotonic. A later local time never maps to an
+//! earlier instant, even across a DST change.
 
 use std::fmt;
 
@@ -8,57 +9,58 @@ use jiff::civil::Date;
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp, Unit};
 
-/// Minutes in a day on the wall.
+/// Number of minutes in a day of local time.
 pub(crate) const DAY_MIN: u32 = 1_440;
 
-/// Changes of the clock looked through for the one that skips a time; some change a name and no offset.
+/// Maximum number of zone transitions to search for the one that skips a local time. Some
+/// transitions change only the abbreviation and not the offset.
 const CHANGES_MAX: usize = 4;
 
-/// A time zone of the tz database that is linked in. Cheap to clone.
+/// A time zone from the bundled tz database. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone(TimeZone);
 
-/// A name that the tz database does not have.
+/// The time zone name is not in the tz database.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown time zone {name:?}; write {instead}")]
+#[error("unknown time zone {name:?}; use {instead}")]
 pub struct UnknownZone {
-    /// The name as it was given.
+    /// The name that was not found.
     pub name: String,
-    /// What to write instead: a zone whose city the name gives, or an example.
+    /// A suggested replacement: a zone with the same city name, or a generic example.
     pub instead: String,
 }
 
-/// What a clock on a wall shows, for somebody who reads it there. Its text is `2026-11-23 08:00 +08:00`.
+/// A local date and time for display, formatted as `2026-11-23 08:00 +08:00`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalTime {
-    /// Year.
+    /// The calendar year.
     pub year: i16,
-    /// Month, 1 to 12.
+    /// The month, from 1 to 12.
     pub month: u8,
-    /// Day of the month, from 1.
+    /// The day of the month, starting at 1.
     pub day: u8,
-    /// Day of the week: 1 is Monday, 7 is Sunday.
+    /// The day of the week, from 1 (Monday) to 7 (Sunday).
     pub weekday: u8,
-    /// Hour, 0 to 23.
+    /// The hour, from 0 to 23.
     pub hour: u8,
-    /// Minute, 0 to 59.
+    /// The minute, from 0 to 59.
     pub minute: u8,
-    /// How far the clock is ahead of UTC, in minutes.
+    /// The offset from UTC in minutes, positive east of Greenwich.
     pub offset_min: i16,
 }
 
 impl Zone {
-    /// The zone of this IANA name, as `Europe/Berlin`; case does not matter.
+    /// Looks up a zone by its case-insensitive IANA name, such as `Europe/Berlin`.
     pub fn named(name: &str) -> Result<Self, UnknownZone> {
         let zone = TimeZoneDatabase::bundled().get(name).ok();
         let known = zone.filter(|zone| !zone.is_unknown());
         known.map(Self).ok_or_else(|| UnknownZone {
             name: name.to_owned(),
-            instead: same_city(name).unwrap_or_else(|| "an IANA name as \"Europe/Berlin\"".into()),
+            instead: same_city(name).unwrap_or_else(|| "an IANA name such as \"Europe/Berlin\"".into()),
         })
     }
 
-    /// The names of all zones, in no order that means anything.
+    /// Returns the names of all zones, in unspecified order.
     pub fn names() -> impl Iterator<Item = String> {
         let names: Vec<String> = TimeZoneDatabase::bundled()
             .available()
@@ -67,12 +69,13 @@ impl Zone {
         names.into_iter()
     }
 
-    /// The IANA name.
+    /// Returns the zone's IANA name.
     pub fn name(&self) -> &str {
         self.0.iana_name().unwrap_or("UTC")
     }
 
-    /// What the clock shows there at this instant. Instants past the year 9999 show its end.
+    /// Returns the local time at `at_ms` (Unix milliseconds). Instants after the year 9999 are
+    /// clamped to the end of that year.
     pub fn local(&self, at_ms: u64) -> LocalTime {
         let at = timestamp(at_ms);
         let offset = self.0.to_offset(at);
@@ -84,19 +87,21 @@ impl Zone {
             weekday: wall.weekday().to_monday_one_offset().unsigned_abs(),
             hour: wall.hour().unsigned_abs(),
             minute: wall.minute().unsigned_abs(),
-            // At most 26 hours, so it fits.
+            // An offset is at most 26 hours, so the conversion cannot fail.
             offset_min: i16::try_from(offset.seconds() / 60).unwrap_or(0),
         }
     }
 
-    /// The date there at this instant.
+    /// Returns the local date at `at_ms` (Unix milliseconds).
     pub(crate) fn date(&self, at_ms: u64) -> Date {
         self.0.to_datetime(timestamp(at_ms)).date()
     }
 
-    /// The instant at which `minute` minutes of `date` have passed on the wall; more than a day's lead into the next
-    /// ones. A time that the clock skips is the moment of the change, one that comes twice its first coming. `None`
-    /// before 1970 and past the year 9999.
+    /// Converts a local time, given as `minute` minutes after midnight on `date`, to Unix
+    /// milliseconds. Values of a day or more roll over into the following days.
+    ///
+    /// A local time that a DST change skips maps to the instant of the change, and one that occurs
+    /// twice maps to its first occurrence. Returns `None` before 1970 or after the year 9999.
     pub(crate) fn instant(&self, date: Date, minute: u32) -> Option<u64> {
         let date = day_after(date, minute / DAY_MIN)?;
         let (hour, minute) = (minute % DAY_MIN / 60, minute % 60);
@@ -133,7 +138,7 @@ impl fmt::Display for LocalTime {
     }
 }
 
-/// The date so many days later; `None` past the last one that there is.
+/// Returns the date `days` days after `date`, or `None` on overflow.
 pub(crate) fn day_after(date: Date, days: u32) -> Option<Date> {
     match days {
         0 => Some(date),
@@ -142,13 +147,13 @@ pub(crate) fn day_after(date: Date, days: u32) -> Option<Date> {
     }
 }
 
-/// The Monday of a date's week.
+/// Returns the Monday of the week that contains `date`.
 pub(crate) fn monday_of(date: Date) -> Option<Date> {
     let days = i32::from(date.weekday().to_monday_zero_offset());
     date.checked_sub(Span::new().try_days(days).ok()?).ok()
 }
 
-/// Days from `first` to `last`; negative when `last` is earlier.
+/// Returns the number of days from `first` to `last`, which is negative if `last` is earlier.
 pub(crate) fn days_between(first: Date, last: Date) -> i32 {
     first
         .until((Unit::Day, last))
@@ -161,7 +166,8 @@ fn timestamp(at_ms: u64) -> Timestamp {
         .unwrap_or(Timestamp::MAX)
 }
 
-/// The zone whose last part is `name`'s, quoted: people write `Berlin` and `CN/Shanghai`.
+/// Returns the quoted name of a zone whose city matches the last segment of `name`. This catches
+/// common mistakes such as `Berlin` and `CN/Shanghai`.
 fn same_city(name: &str) -> Option<String> {
     let last = |name: &str| {
         let part = name.rsplit('/').next().unwrap_or_default();
@@ -178,25 +184,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_zone_is_answered_with_the_one_of_its_city() {
+    fn unknown_zone_error_suggests_zone_with_same_city() {
         let told = |name| Zone::named(name).unwrap_err().to_string();
         assert_eq!(
             told("Shanghai"),
-            "unknown time zone \"Shanghai\"; write \"Asia/Shanghai\""
+            "unknown time zone \"Shanghai\"; use \"Asia/Shanghai\""
         );
         assert_eq!(
             told("USA/New York"),
-            "unknown time zone \"USA/New York\"; write \"America/New_York\""
+            "unknown time zone \"USA/New York\"; use \"America/New_York\""
         );
         assert_eq!(
             told("+08:00"),
-            "unknown time zone \"+08:00\"; write an IANA name as \"Europe/Berlin\""
+            "unknown time zone \"+08:00\"; use an IANA name such as \"Europe/Berlin\""
         );
         assert!(Zone::named("Etc/Unknown").is_err());
     }
 
     #[test]
-    fn an_instant_is_shown_as_the_clock_of_a_zone_shows_it() {
+    fn formats_instant_in_local_time() {
         let at_ms = 1_795_392_000_000; // 2026-11-23 00:00 UTC
         let shown = |name| Zone::named(name).unwrap().local(at_ms).to_string();
         assert_eq!(shown("asia/shanghai"), "2026-11-23 08:00 +08:00");
@@ -206,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn no_instant_is_too_late_to_be_shown() {
+    fn far_future_instant_is_clamped() {
         for name in ["Asia/Shanghai", "America/New_York", "UTC"] {
             assert!(Zone::named(name).unwrap().local(u64::MAX).year >= 9999);
         }

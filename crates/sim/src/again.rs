@@ -1,6 +1,8 @@
-//! Messages between cells that come again, long after they were answered: as if a copy had been on its way all the time.
-//! Promise: only what a cell was asked and has logged is said again, word for word, to whoever leads it then.
-//! Not here: that nothing comes of it (`domain::cell::invariants`, and at the end of a run nobody holds a place).
+//! Redelivers old cross-cell requests, simulating duplicates that were delayed in the network.
+//!
+//! Only requests that a cell has already logged are redelivered, unchanged, to its current leader.
+//! The duplicates must have no effect. This is checked by `domain::cell::invariants` and by the
+//! requirement that no reservations remain at the end of a run.
 
 use std::time::Duration;
 
@@ -16,20 +18,20 @@ use wire::cell::moves::{give_agents_to_wire, take_region_to_wire};
 
 use crate::judge::Judge;
 
-/// The longest pause between two messages of a node, milliseconds.
+/// Maximum interval between two redeliveries on a node, in milliseconds.
 const PAUSE_MS_MAX: u64 = 20_000;
-/// A message is at most so many entries old.
+/// Maximum age of a redelivered request, in log entries.
 const OLD_MAX: u64 = 2_000;
-/// Bytes of entries among which one is chosen.
+/// Number of log bytes to read when choosing a request to redeliver.
 const LOOK_BYTES: usize = 64 * 1024;
-/// How long the answer is waited for, milliseconds.
+/// Deadline for a redelivered request, in milliseconds.
 const ANSWER_MS: u64 = 2_000;
 
-/// Says old messages again to the cells that this node leads, for as long as it runs.
+/// Redelivers old requests to the cells that this node leads, at random intervals. Never returns.
 pub async fn say(judge: &Judge, inside: &Inside, random: &Random) {
     loop {
         sleep(Duration::from_millis(1 + random.below(PAUSE_MS_MAX))).await;
-        // A single cell has nobody to hear from.
+        // In a single-cell cluster there are no cross-cell requests, so nothing is redelivered.
         let groups = inside.groups();
         let cells = groups.into_iter().filter(|group| *group != 0);
         let leads = |cell: &u32| {
@@ -40,20 +42,20 @@ pub async fn say(judge: &Judge, inside: &Inside, random: &Random) {
             let Some(request) = old(inside, CellId(cell), random).await else {
                 continue;
             };
-            judge.note(|| format!("cell {cell} hears again {request:?}"));
+            judge.note(|| format!("redelivering to cell {cell}: {request:?}"));
             let call = ForwardCall {
                 group: cell,
                 deadline_ms: ANSWER_MS,
                 request: Some(request),
                 ..ForwardCall::default()
             };
-            // Nobody waits for the answer: whoever asked had it long ago.
+            // The response is discarded because the original sender received one long ago.
             inside.hear(call).await;
         }
     }
 }
 
-/// Something that another cell has asked of this one.
+/// Picks a random cross-cell request from the recent log of `cell`.
 async fn old(inside: &Inside, cell: CellId, random: &Random) -> Option<Request> {
     let last = inside.last_log(cell.0);
     let from = last.saturating_sub(random.below(OLD_MAX));
@@ -63,7 +65,8 @@ async fn old(inside: &Inside, cell: CellId, random: &Random) -> Option<Request> 
     (count > 0).then(|| asked.swap_remove(random.below(count) as usize))
 }
 
-/// The message by which a command came from another cell, if one brought it.
+/// Reconstructs the cross-cell request that produced `command`, or returns `None` for a local
+/// command.
 fn request_of(command: Command) -> Option<Request> {
     match command {
         Command::Reserve(asked) => Some(Request::Reserve(reserve_to_wire(&asked))),

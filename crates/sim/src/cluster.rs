@@ -1,6 +1,8 @@
-//! The nodes of a run: production nodes on simulated hosts, started again by whoever looks after them.
-//! Promise: a node keeps its disk through every end of its process; what its replicas have is told to the judge.
-//! Not here: what is done to hosts (`faults`), judging (`judge`).
+//! The simulated cluster: production nodes on simulated hosts, restarted as a process supervisor
+//! would.
+//!
+//! A node's disk survives process restarts, and each running node reports its replica state to the
+//! checker. Fault injection is in `faults` and invariant checking is in `checker`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,75 +25,77 @@ use crate::params::Params;
 use crate::world::{End, HostId, World, address};
 use crate::{again, late};
 
-/// Ports of every node.
+/// Port on which every node serves the client API.
 const API_PORT: u16 = 7400;
 const PEER_PORT: u16 = 7401;
-/// The control group.
+/// Raft group ID of the control group.
 const CONTROL: u32 = 0;
-/// The group of the first cell.
+/// Raft group ID of the first cell.
 const FIRST_CELL: u32 = 1;
-/// Whoever looks after a node starts it again after this.
+/// Delay before retrying a node that failed to start.
 const START_AGAIN: Duration = Duration::from_secs(1);
 
-/// One node.
+/// A node together with its simulated host and disk.
 pub struct NodeHost {
-    /// Its place in the world.
+    /// The simulated host that runs the node.
     pub host: HostId,
-    /// Its site, counted from 0.
+    /// Zero-based index of the node's site.
     pub site: usize,
-    /// Its disk in the present life.
+    /// The node's current disk.
     pub disk: MemoryDisk,
     config: Config,
     founder: bool,
-    /// It left for good.
+    /// True if the node left permanently and must not be restarted.
     gone: bool,
-    /// Its disk is empty, and the node that it was still has its name.
+    /// True if the node lost its disk but kept its name, which the cluster still assigns to the old
+    /// node.
     nameless: bool,
-    /// What it was called before it lost its disk: nodes that never come back.
+    /// Names that this host used before losing its disk. Those nodes never return.
     lost: Vec<String>,
     seen: Arc<Seen>,
 }
 
-/// What is seen of a running process.
+/// State of a running node process, shared with the simulation driver.
 #[derive(Default)]
 struct Seen {
     inside: Mutex<Option<Inside>>,
     ready: Mutex<bool>,
     ended: Mutex<Option<Ended>>,
-    /// It has given up, or does not start, for another reason than that nobody lets it in.
+    /// True if the node hit a fatal error, or failed to start for a reason other than a failed
+    /// join.
     gave_up: Mutex<bool>,
     stop: tokio::sync::Notify,
 }
 
-/// Why a process has ended by itself.
+/// The reason why a node process exited without being killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
-    /// It was asked to go away.
+    /// The process shut down gracefully on request.
     Asked,
-    /// It was of no more use, and said why.
+    /// The process stopped with the given fatal error.
     GaveUp(String),
 }
 
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Asked => f.write_str("it was asked to go away"),
+            Self::Asked => f.write_str("graceful shutdown"),
             Self::GaveUp(why) => f.write_str(why),
         }
     }
 }
 
-/// The nodes.
+/// All nodes of a simulation run.
 pub struct Cluster {
     nodes: Vec<NodeHost>,
-    /// The node that is not there from the beginning, until it joins.
+    /// Index of the node that joins after bootstrap. Cleared once that node starts.
     late: Option<usize>,
     judge: Judge,
     sync: Duration,
 }
 
 impl Cluster {
-    /// Nodes on hosts of their own, none of them running.
+    /// Creates the nodes described by `params`, each on its own host, without starting them.
     pub fn new(world: &mut World, params: &Params, judge: &Judge) -> Self {
         let mut nodes: Vec<NodeHost> = Vec::new();
         for (site, count) in params.sites.iter().enumerate() {
@@ -104,8 +108,8 @@ impl Cluster {
                 world.set_drift_ppm(host, drift_ppm.unwrap_or(0));
                 let founder = nodes.is_empty();
                 let mut config = config(site, &name, host, nodes.first());
-                config.limits.snapshot_log_mib = params.snapshot_log_mib;
-                config.limits.keep_entries = params.keep_entries;
+                config.raft.snapshot_threshold_mib = params.snapshot_log_mib;
+                config.raft.trailing_entries = params.keep_entries;
                 nodes.push(NodeHost {
                     host,
                     site,
@@ -127,12 +131,12 @@ impl Cluster {
         }
     }
 
-    /// The nodes.
+    /// Returns all nodes, running or not.
     pub fn nodes(&self) -> &[NodeHost] {
         &self.nodes
     }
 
-    /// Where clients reach the nodes, those of `site` first.
+    /// Returns the API addresses of all nodes, with those of `site` first.
     pub fn api_addresses(&self, site: usize) -> Vec<String> {
         let mut nodes: Vec<&NodeHost> = self.nodes.iter().collect();
         nodes.sort_by_key(|node| (node.site != site, node.host));
@@ -142,18 +146,18 @@ impl Cluster {
         addresses.collect()
     }
 
-    /// Where clients reach the node of a host.
+    /// Returns the API address of the node on `host`.
     pub fn api_address(&self, host: HostId) -> String {
         address(host, API_PORT).to_string()
     }
 
-    /// The nodes that the cluster forms of.
+    /// Returns the indexes of the nodes that bootstrap the cluster.
     pub fn first(&self) -> Vec<usize> {
         let all = 0..self.nodes.len();
         all.filter(|at| self.late != Some(*at)).collect()
     }
 
-    /// Starts the node that joins late; whether there was one.
+    /// Starts the late-joining node. Returns false if there is none or it has already started.
     pub fn join_late(&mut self, world: &mut World, params: &Params) -> bool {
         let late = self.late;
         if let Some(at) = late {
@@ -162,7 +166,8 @@ impl Cluster {
         late.is_some()
     }
 
-    /// The node that leads the first cell by its own word, the one of the highest term.
+    /// Returns the node that claims to lead the first cell. If several do, returns the one with the
+    /// highest term.
     pub fn leader(&self) -> Option<usize> {
         let term = |at: usize| {
             let leadership = self.inside(at)?.leadership(FIRST_CELL)?;
@@ -172,8 +177,10 @@ impl Cluster {
         leading.map(|(_, at)| at)
     }
 
-    /// Who stands for election first, as a rule, when the node that leads the first cell is lost: the voter beside it, else the
-    /// one with the next id. `None` where another one leads.
+    /// Returns the voter that normally campaigns first if `leader` fails in the first cell.
+    ///
+    /// This is a voter in the same site, or else the one with the next node ID. Returns `None` if
+    /// `leader` does not lead the first cell.
     pub fn heir(&self, leader: usize) -> Option<usize> {
         let id = |at: usize| self.inside(at).map(|inside| inside.node_id());
         let leading = self
@@ -188,7 +195,7 @@ impl Cluster {
         heir.map(|(at, _)| at)
     }
 
-    /// Whether the node that leads the first cell has committed something there that another one lacks.
+    /// Returns true if `leader` leads the first cell and has committed an entry that `other` lacks.
     pub fn has_committed_beyond(&self, leader: usize, other: usize) -> bool {
         let status = |at: usize| self.inside(at)?.status(FIRST_CELL);
         let (Some(ours), Some(theirs)) = (status(leader), status(other)) else {
@@ -197,14 +204,14 @@ impl Cluster {
         self.leader() == Some(leader) && ours.committed > theirs.last_log
     }
 
-    /// A node goes away in order, and nobody starts it again.
+    /// Shuts a node down gracefully and permanently.
     pub fn leave(&mut self, at: usize) {
         self.nodes[at].gone = true;
         self.stop(at);
     }
 
-    /// A node's machine loses its power and its disk. It has an empty one when it is started again, and joins under
-    /// its name of before or another.
+    /// Cuts a node's power and wipes its disk. When restarted, the node rejoins under its old name
+    /// if `same_name` is set, or else under a new name.
     pub fn empty(&mut self, world: &mut World, at: usize, same_name: bool) {
         self.end(world, at, End::PowerCut, &Unsynced::Lost);
         self.judge.replicas(|replicas| replicas.lost_disk(at));
@@ -221,8 +228,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a new machine, under another name, to each node that has left for good or that nobody lets in under the
-    /// name that it had.
+    /// Replaces every node that left permanently or that cannot rejoin under its old name.
     pub fn replace_lost(&mut self, world: &mut World, params: &Params) {
         for at in 0..self.nodes.len() {
             if self.nodes[at].gone || self.nodes[at].nameless {
@@ -231,33 +237,34 @@ impl Cluster {
         }
     }
 
-    /// Gives a node a new machine, under another name.
+    /// Restarts a node with an empty disk and a new name.
     pub fn replace(&mut self, world: &mut World, at: usize, params: &Params) {
         self.empty(world, at, false);
         self.nodes[at].gone = false;
         self.start(world, at, params);
     }
 
-    /// Forgets who has given up: what made them may be mended.
+    /// Clears the record of fatal errors, because the faults that caused them may have ended.
     pub fn forgive(&self) {
         for node in &self.nodes {
             *node.seen.gave_up.lock() = false;
         }
     }
 
-    /// A node that has given up since.
+    /// Returns a node that has hit a fatal error since the record was last cleared.
     pub fn gave_up(&self) -> Option<usize> {
         let mut nodes = self.nodes.iter();
         nodes.position(|node| *node.seen.gave_up.lock())
     }
 
-    /// Whether a node runs and its log takes nothing any more: nobody but an operator ends that.
+    /// Returns true if the node is running but its log has failed. Only an operator can recover
+    /// from this.
     pub fn has_failed_log(&self, at: usize) -> bool {
         let inside = self.inside(at);
         inside.is_some_and(|inside| inside.log_failure().is_some())
     }
 
-    /// The names of nodes that never come back, each with that of the one in its place.
+    /// Returns the name of each permanently lost node, paired with the name of its replacement.
     pub fn lost(&self) -> Vec<(String, String)> {
         let lost = self.nodes.iter().flat_map(|node| {
             let now = &node.config.node.name;
@@ -266,7 +273,8 @@ impl Cluster {
         lost.collect()
     }
 
-    /// Whether every vote that a node has in a cell, by the word of the control group, is with a replica that it runs.
+    /// Returns true if the node runs a voting replica for every cell that the control group assigns
+    /// to it.
     pub fn holds_its_votes(&self, at: usize) -> bool {
         let Some(inside) = self.inside(at) else {
             return false;
@@ -280,7 +288,8 @@ impl Cluster {
         })
     }
 
-    /// Whether no node that was taken out is a member of the control group any more, as far as this one knows.
+    /// Returns true if, in this node's view, no removed node is still a member of the control
+    /// group.
     pub fn has_forgotten_removed(&self, at: usize) -> bool {
         self.inside(at).is_some_and(|inside| {
             let control = inside.control();
@@ -290,8 +299,8 @@ impl Cluster {
         })
     }
 
-    /// Whether each group has the voters that it is to have, and each of them all that any replica has applied: no group
-    /// loses anything then with the disks of one site.
+    /// Returns true if every group has its intended voters and each voter's log holds every applied
+    /// entry. In that state, losing all disks of one site loses no data.
     pub fn is_whole(&self) -> bool {
         let all = (0..self.nodes.len()).filter_map(|at| self.inside(at));
         let all: Vec<Inside> = all.collect();
@@ -320,7 +329,7 @@ impl Cluster {
         })
     }
 
-    /// Where a node reaches all others.
+    /// Returns the peer addresses of all other nodes.
     fn peers_of(&self, at: usize) -> Vec<String> {
         let others = self
             .nodes
@@ -332,13 +341,13 @@ impl Cluster {
             .collect()
     }
 
-    /// Starts a node's process, unless it left for good.
+    /// Starts a node's process, unless the node has left permanently.
     pub fn start(&mut self, world: &mut World, at: usize, params: &Params) {
         if self.nodes[at].gone {
             return;
         }
         if self.late == Some(at) {
-            // The node that the others joined through may have left by now.
+            // The original seed node may have left by now, so try all peers.
             self.nodes[at].config.cluster.join = self.peers_of(at);
             self.late = None;
         }
@@ -363,7 +372,8 @@ impl Cluster {
         world.start(node.host, node.disk.clone(), |env| process.run(env));
     }
 
-    /// Ends a node's process; its disk is then as `unsynced` says.
+    /// Terminates a node's process. `unsynced` decides what happens to writes that were not yet
+    /// synced.
     pub fn end(&mut self, world: &mut World, at: usize, end: End, unsynced: &Unsynced) {
         self.judge.replicas(|replicas| replicas.ends(at));
         let node = &mut self.nodes[at];
@@ -376,42 +386,42 @@ impl Cluster {
         *node.seen.ready.lock() = false;
     }
 
-    /// Asks a node's process to go away in order.
+    /// Requests a graceful shutdown of a node's process.
     pub fn stop(&self, at: usize) {
         self.nodes[at].seen.stop.notify_one();
     }
 
-    /// What a sync of a healthy disk takes.
+    /// Returns the sync latency of a healthy disk.
     pub fn sync(&self) -> Duration {
         self.sync
     }
 
-    /// The place of a node in its process of now, if it runs.
+    /// Returns the introspection handle of a node, or `None` if it is not running.
     pub fn inside(&self, at: usize) -> Option<Inside> {
         self.nodes[at].seen.inside.lock().clone()
     }
 
-    /// Whether a node takes clients' calls.
+    /// Returns true if the node is ready to serve clients.
     pub fn is_ready(&self, at: usize) -> bool {
         *self.nodes[at].seen.ready.lock()
     }
 
-    /// Whether no log of a node holds more than it must.
+    /// Returns true if every log on the node is compacted to within its configured limits.
     pub fn logs_are_bounded(&self, at: usize) -> bool {
-        let limits = &self.nodes[at].config.limits;
+        let raft_config = &self.nodes[at].config.raft;
         let found = self
             .judge
-            .replicas(|replicas| replicas.check_logs(at, limits));
+            .replicas(|replicas| replicas.check_logs(at, raft_config));
         found.is_ok()
     }
 
-    /// Why the process of a node has ended by itself, if it has.
+    /// Returns the reason why the node's process exited, if it did so without being killed.
     pub fn ended(&self, at: usize) -> Option<Ended> {
         self.nodes[at].seen.ended.lock().clone()
     }
 }
 
-/// What a node says that gives up, held against its disk.
+/// Checks that a node's fatal error is explained by a failure of its disk.
 pub fn blames_disk(at: usize, disk: &MemoryDisk, why: impl fmt::Display) -> Result<(), Violation> {
     let found = gives_up::check(disk.has_failed(), why);
     found.map_err(|(rule, seen)| Violation::new(rule, format!("node {at}"), seen))
@@ -424,7 +434,8 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config.site.region = "sim".to_owned();
     config.node.name = name.to_owned();
     config.node.data_dir = "/node".to_owned();
-    // The smallest ones: a run fills some of them, so that the log rolls, lets segments go and begins with several.
+    // Use the smallest segment size so that a run exercises segment rollover, segment deletion and
+    // recovery from several segments.
     config.limits.log_segment_mib = 0;
     config.listen.api = SocketAddr::from(([0, 0, 0, 0], API_PORT));
     config.listen.peer = SocketAddr::from(([0, 0, 0, 0], PEER_PORT));
@@ -439,7 +450,7 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config
 }
 
-/// One process of a node, and whoever starts it.
+/// One node process, including the loop that retries a failed start.
 struct Process {
     at: usize,
     config: Config,
@@ -481,7 +492,7 @@ impl Process {
                     return;
                 }
                 Err(error) => {
-                    tracing::info!(%error, "the node did not start");
+                    tracing::info!(%error, "node failed to start");
                     self.refuses(&error);
                     sleep(START_AGAIN).await;
                 }
@@ -499,7 +510,8 @@ impl Process {
         node::run(self.config.clone(), env.clone()).await
     }
 
-    /// Tells the judge why a node does not start. Whoever asks to join may be told no, or nothing.
+    /// Reports a startup failure to the checker. A refused or unanswered join request is expected
+    /// and is ignored.
     fn refuses(&self, error: &NodeError) {
         use NodeError::{JoinRefused, JoinUnanswered};
         if matches!(error, JoinRefused { .. } | JoinUnanswered { .. }) {
@@ -509,7 +521,7 @@ impl Process {
         self.judge.check(blames_disk(self.at, &self.disk, error));
     }
 
-    /// Tells the judge that a process runs, before anything can end it.
+    /// Registers the process with the checker. Must be called before any fault can terminate it.
     fn begins(&self, inside: &Inside) {
         let segment_bytes = self.config.limits.log_segment_bytes();
         let started = self
@@ -520,7 +532,7 @@ impl Process {
             .check(started.map_err(|(rule, seen)| Violation::new(rule, subject(), seen)));
     }
 
-    /// Tells the judge what the node has, again and again.
+    /// Periodically reports the node's readiness and replica state. Never returns.
     async fn tell(&self, inside: Inside, ready: &mut tokio::sync::watch::Receiver<bool>) {
         let mut witness = self.judge.witness(self.at);
         loop {

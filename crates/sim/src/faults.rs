@@ -1,7 +1,8 @@
-//! Faults: what each does to the world, from its beginning to its end.
-//! Promise: every fault that lasts is mended at its end, and all are at the end of the phase; disks are damaged at one
-//! site at a time.
-//! Not here: what must hold meanwhile (`judge`).
+//! Fault injection: applies each fault to the simulated world and reverts it when it ends.
+//!
+//! Every fault is reverted when its duration expires, or at the latest when the fault phase ends.
+//! Disks are damaged in only one site at a time. The invariants that must hold during faults are
+//! verified by `checker`.
 
 mod disks;
 mod links;
@@ -22,42 +23,44 @@ use links::{change_links, stalls};
 
 pub use plan::{Fault, KINDS, Kind, plan};
 
-/// A machine that is to lose its power does so within so many operations of its disk: between any two of those that make a
-/// file anew, cut a log or seal a snapshot.
+/// A scheduled power cut happens within this many disk operations. It can therefore land between
+/// any two steps of rewriting a file, truncating a log or finalizing a snapshot.
 const OPERATIONS_MAX: u64 = 256;
-/// A node whose disk was damaged is out of reach for so long when it is back.
+/// How long a node stays isolated after it restarts with a corrupted disk, in milliseconds.
 const ALONE_MS: u64 = 3_000;
-/// A leader that was half heard is cut off for so long at least: another one leads by then.
+/// Minimum time for which a `half-heard` fault isolates the leader, in milliseconds. This is long
+/// enough to elect a new leader.
 const PARTED_MS: u64 = 5_000;
-/// A machine whose disk was damaged goes on for so long when that fault is over, at least and at most: then another one takes
-/// its place.
+/// Range of the delay between the end of a disk-damaging fault and the replacement of the node, in
+/// milliseconds.
 const REPLACED_AFTER_MS: (u64, u64) = (20_000, 180_000);
 
-/// Disks of one site that were damaged, lie or are gone.
+/// The nodes of one site whose disks are corrupted, unreliable or lost.
 struct Damaged {
     site: usize,
     nodes: BTreeSet<usize>,
-    /// When other machines take their places.
+    /// Simulated time at which the nodes are replaced, in milliseconds.
     due_ms: u64,
-    /// Other machines have taken their places; whether what they were is out.
+    /// Set once the nodes are replaced. The flag becomes true when the old nodes have been removed
+    /// from the cluster.
     replaced: Option<Arc<AtomicBool>>,
 }
 
-/// The faults in force.
+/// Injects faults and tracks the active ones.
 pub struct Faults {
     lasting: Vec<(u64, Fault)>,
-    /// Damage to disks, until what was lost is everywhere again: never at two sites.
+    /// Outstanding disk damage, kept until the data is fully replicated again. Limited to one site.
     damaged: Option<Damaged>,
-    /// Who empties sites and opens them again.
+    /// The simulated operator that drains and resumes sites.
     drains: Operator,
-    /// Who takes out nodes that never come back.
+    /// The simulated operator that removes permanently lost nodes.
     repairs: Operator,
-    /// How many came, by kind.
+    /// Number of faults injected, by kind.
     pub counts: BTreeMap<Kind, u64>,
 }
 
 impl Faults {
-    /// None yet.
+    /// Creates an injector with no active faults.
     pub fn new(shared: &Shared) -> Self {
         Self {
             lasting: Vec::new(),
@@ -68,7 +71,8 @@ impl Faults {
         }
     }
 
-    /// Lets a fault happen; whether it could.
+    /// Injects `fault` until `until_ms`. Returns false if it cannot be applied in the current
+    /// state.
     pub fn begin(
         &mut self,
         world: &mut World,
@@ -101,16 +105,17 @@ impl Faults {
         done
     }
 
-    /// Whether any disk was damaged, lied or is gone.
+    /// Returns true if any injected fault has corrupted, failed or destroyed a disk.
     pub fn has_damaged(&self) -> bool {
         self.counts.keys().any(|kind| kind.damages())
     }
 
-    /// Whether damage to a disk stays within one site.
+    /// Returns true if `fault` would keep disk damage confined to one site.
     fn may_damage(&self, cluster: &Cluster, fault: &Fault) -> bool {
         let site = cluster.nodes()[fault.node].site;
         let damaged = self.damaged.as_ref();
-        // A cell votes at three sites, however many sites there are: it survives one.
+        // A cell has voters in three sites regardless of cluster size, so it tolerates the loss of
+        // only one.
         !fault.kind.damages() || damaged.is_none_or(|damaged| damaged.site == site)
     }
 
@@ -128,8 +133,8 @@ impl Faults {
         damaged.replaced = None;
     }
 
-    /// Gives another machine to each node whose disk was damaged some time ago, and has an operator take out what it was.
-    /// Once all voters have everything again the next damage may come to any site.
+    /// Replaces damaged nodes once their delay expires and has an operator remove the old ones.
+    /// After all voters have caught up, any site may be damaged again.
     pub fn repair(&mut self, world: &mut World, cluster: &mut Cluster, params: &Params) {
         let now_ms = world.now_ms();
         let Some(damaged) = &mut self.damaged else {
@@ -151,7 +156,8 @@ impl Faults {
         }
     }
 
-    /// Ends the machines whose power was lost since the last look, before anything that they have said since gets out.
+    /// Terminates hosts whose disks lost power since the last step, before any data that they sent
+    /// afterward is delivered.
     pub fn cut_powers(&self, world: &mut World, cluster: &mut Cluster) {
         let faults = self.lasting.iter().map(|(_, fault)| fault);
         for fault in faults.filter(|fault| fault.kind == Kind::Power) {
@@ -159,8 +165,11 @@ impl Faults {
         }
     }
 
-    /// Cuts each leader that is half heard off from all other nodes as soon as it has committed what its heir lacks, before word
-    /// of that gets out. Clients still reach it, and are told what is stored.
+    /// Isolates a leader under a `half-heard` fault as soon as it commits an entry that its
+    /// successor lacks.
+    ///
+    /// The other nodes never learn of the commit, but clients still reach the leader and receive
+    /// the acknowledgment.
     pub fn part(&mut self, world: &World, cluster: &Cluster) {
         let parted_until_ms = world.now_ms() + PARTED_MS;
         let lasting = self.lasting.iter_mut();
@@ -170,7 +179,7 @@ impl Faults {
             }
             change_links(world, cluster, fault, false);
             fault.kind = Kind::Isolate;
-            // With an even draw from nodes alone.
+            // An even `draw` isolates the node from other nodes only, not from clients.
             fault.draw -= fault.draw % 2;
             change_links(world, cluster, fault, true);
             *until_ms = (*until_ms).max(parted_until_ms);
@@ -178,7 +187,7 @@ impl Faults {
         }
     }
 
-    /// Mends what has lasted long enough; the faults that ended.
+    /// Reverts the faults that have expired by `now_ms` and returns them.
     pub fn mend(
         &mut self,
         world: &mut World,
@@ -204,8 +213,8 @@ impl Faults {
         over
     }
 
-    /// A node whose disk was damaged comes back out of everybody's reach: what it has of its own is seen before the
-    /// others make up for it.
+    /// Briefly isolates a node that restarts with a corrupted disk, so that the checker sees its
+    /// local data before peers repair it.
     fn begin_alone(&mut self, world: &World, cluster: &Cluster, fault: &Fault, now_ms: u64) {
         let Some(until_ms) = now_ms.checked_add(ALONE_MS) else {
             return;
@@ -263,7 +272,7 @@ impl Faults {
         }
     }
 
-    /// Does to the world what a fault does at its beginning; whether it could.
+    /// Applies the initial effect of `fault`. Returns false if that is not possible.
     fn happen(
         &mut self,
         world: &mut World,
@@ -334,7 +343,8 @@ impl Faults {
     }
 }
 
-/// The fault as it hits: another node where it is aimed at the leader, and at who is to follow it.
+/// Resolves the fault's targets to the current leader and its successor, if the fault is aimed at
+/// them.
 fn aimed(cluster: &Cluster, fault: &Fault) -> Fault {
     let mut fault = fault.clone();
     let is_half_heard = fault.kind == Kind::HalfHeard;
@@ -353,19 +363,19 @@ fn aimed(cluster: &Cluster, fault: &Fault) -> Fault {
     fault
 }
 
-/// A number that is `most` at most, in either direction.
+/// Maps `draw` to an offset in `-max..=max`.
 fn off(draw: u64, most: u64) -> i64 {
     (draw % (2 * most + 1)) as i64 - most as i64
 }
 
-/// Ends a machine that has lost its power between two operations of its disk.
+/// Terminates the fault's host if its disk has lost power.
 fn cut_power(world: &mut World, cluster: &mut Cluster, fault: &Fault) {
     if !cluster.nodes()[fault.node].disk.has_power() {
         cluster.end(world, fault.node, End::PowerCut, &unsynced(fault.draw));
     }
 }
 
-/// The nodes whose machines lose their power with that of a fault's.
+/// Returns the nodes that lose power in a `blackout` or `site-power` fault.
 fn without_power(cluster: &Cluster, fault: &Fault) -> Vec<usize> {
     let nodes = cluster.nodes();
     let is_hit =
@@ -393,7 +403,7 @@ mod tests {
     use crate::params::Options;
     use crate::trace::Trace;
 
-    /// A cluster of which nothing runs yet.
+    /// Builds a cluster whose nodes have not been started.
     fn still() -> (Params, World, Cluster, Faults) {
         let params = Params::draw(&Options {
             seed: 3,
@@ -420,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_fault_leaves_what_others_do_that_go_on() {
+    fn ending_one_fault_keeps_overlapping_faults_active() {
         let (params, mut world, mut cluster, mut faults) = still();
         let all = [
             (fault(Kind::Slow, 0, 7), 1_000),
@@ -448,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_of_a_running_process_fail_for_as_long_as_the_fault_lasts() {
+    fn read_fault_fails_reads_of_running_node_until_it_ends() {
         let (params, mut world, mut cluster, mut faults) = still();
         let (host, disk) = (cluster.nodes()[0].host, cluster.nodes()[0].disk.clone());
         let each = || {
@@ -458,7 +468,7 @@ mod tests {
         };
         let fault = fault(Kind::Unread, 0, 6);
         let nobody = faults.begin(&mut world, &mut cluster, &params, (&fault, 1_000));
-        assert!(!nobody && each() == 0, "nothing reads there");
+        assert!(!nobody && each() == 0, "the fault needs a running process");
         world.start(host, disk.clone(), |_env| std::future::pending());
         assert!(faults.begin(&mut world, &mut cluster, &params, (&fault, 1_000)));
         assert_eq!(each(), 3);
@@ -467,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_may_refuse_writes_to_the_log_and_takes_them_again() {
+    fn sync_fault_rejects_log_writes_until_it_ends() {
         let (params, mut world, mut cluster, mut faults) = still();
         let (host, disk) = (cluster.nodes()[0].host, cluster.nodes()[0].disk.clone());
         world.start(host, disk.clone(), |_env| std::future::pending());
@@ -487,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn power_is_lost_between_two_operations_of_a_disk() {
+    fn power_is_lost_between_disk_operations() {
         let (params, mut world, mut cluster, mut faults) = still();
         let (host, disk) = (cluster.nodes()[0].host, cluster.nodes()[0].disk.clone());
         let done = Arc::new(AtomicU64::new(0));
@@ -502,7 +512,7 @@ mod tests {
         });
         let fault = fault(Kind::Power, 0, 2 * 7);
         assert!(faults.begin(&mut world, &mut cluster, &params, (&fault, 1_000)));
-        assert!(world.is_up(host), "it has done nothing yet");
+        assert!(world.is_up(host), "no disk operation has run yet");
         for _ in 0..20 {
             world.step();
             faults.cut_powers(&mut world, &mut cluster);

@@ -1,7 +1,9 @@
-//! Proposals that come late: as if a thread of a node had stood still while the node lost its leadership and got it back.
-//! All lanes of a simulated node share one thread, so that nothing else in a run would come so late.
-//! Promise: what is proposed changes nothing, even where it is taken.
-//! Not here: that none is taken (`invariants::term_of_proposal`).
+//! Submits proposals from an earlier term, as if a thread had stalled while its node lost and
+//! regained leadership.
+//!
+//! All executors of a simulated node share one thread, so this race would not otherwise occur. The
+//! proposals change nothing even if accepted. `invariants::proposal_term` checks that they are
+//! rejected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +15,11 @@ use tokio::time::sleep;
 use crate::invariants::term_of_proposal;
 use crate::judge::{Judge, Violation};
 
-/// How often it is looked who leads.
+/// Interval between leadership checks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Proposes to each cell that this node leads again, in the term in which it led before, for as long as it runs.
+/// Each time this node regains leadership of a cell, submits a proposal for the term in which it
+/// last led. Never returns.
 pub async fn propose(judge: &Judge, inside: &Inside) {
     let mut led = BTreeMap::new();
     loop {
@@ -31,7 +34,7 @@ pub async fn propose(judge: &Judge, inside: &Inside) {
                 continue;
             };
             let taken = inside.propose_late(CellId(cell), before).await;
-            judge.note(|| format!("cell {cell} hears in term {term} what was made for {before}"));
+            judge.note(|| format!("submitted a stale proposal for term {before} to cell {cell} in term {term}"));
             let judged = term_of_proposal::check(before, term, taken);
             judge.check(
                 judged.map_err(|(rule, seen)| Violation::new(rule, format!("group {cell}"), seen)),

@@ -1,7 +1,16 @@
-//! The production cluster in one thread, from one seed.
-//! Promise: what runs is `node::run` and the SDK, over the seams of `runtime::Env` and `client::Seams` alone; the same
-//! seed gives the same run in every process of one build.
-//! Not here: faults of real machines (`chaos`).
+//! Deterministic simulation: runs a production cluster on one thread, driven by a single seed.
+//!
+//! The simulation runs the real `node::run` and client SDK, replacing only the dependencies
+//! injected through `runtime::Env` and `client::Seams`. With a given build, a seed always produces
+//! the same run.
+//!
+//! `params` derives the cluster layout and workload from the seed. `world` simulates hosts, clocks
+//! and the network, on which `cluster` runs the nodes and `load` runs the clients. `faults`,
+//! `duplicates` and `stale_proposals` inject failures, while `checker` records observations and
+//! evaluates the `invariants`. `run` drives the phases of a run, `trace` hashes its events, and
+//! `shrink` minimizes a failing fault schedule.
+//!
+//! Fault testing with real processes is in the `chaos` crate.
 
 pub mod again;
 pub mod cluster;

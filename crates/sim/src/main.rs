@@ -1,6 +1,7 @@
-//! `sim`: the cluster of one seed, with everything that goes wrong in it.
-//! Promise: the last line names seed, hours, violations and the hash of the trace; the exit code is 1 on a violation.
-//! Not here: what is run (`sim::run`).
+//! The `sim` command: simulates a cluster under faults for one seed.
+//!
+//! The last line of output gives the seed, simulated hours, violation count and trace hash. The
+//! exit code is 1 if there is a violation. The simulation itself is in `sim::run`.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -19,46 +20,49 @@ use sim::run::{Report, Run};
 use sim::shrink::{broken, shrink};
 use sim::trace::Trace;
 
-/// The allocator of `antiphon`. It reads a clock and draws from the system, and neither reaches what is simulated.
+/// The same allocator as `antiphon`. Its use of the system clock and randomness does not affect the
+/// simulation.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs the production cluster of one seed under faults and judges what clients saw.
+/// Runs a deterministic simulation of a production cluster under faults and checks its invariants.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The seed: everything is drawn from it.
+    /// Seed that determines the cluster layout, workload and faults.
     #[arg(long, required_unless_present_any = ["mutants", "check"])]
     seed: Option<u64>,
-    /// Simulated hours of faults. The archive has something to lose from 0.2 on; from 2 on it is a night, in which few write and
-    /// faults are far between.
+    /// Simulated hours of fault injection. Use at least 0.2 to exercise the archive. Values of 2 or
+    /// more select a night workload with little traffic and infrequent faults.
     #[arg(long, default_value_t = 0.25)]
     hours: f64,
-    /// Faults that may come, by name and comma; `all`, or `none`.
+    /// Comma-separated fault names to inject, or `all` or `none`.
     #[arg(long, default_value = "all")]
     faults: String,
-    /// Plays these faults of the seed's plan alone, by number.
+    /// Injects only the faults with these comma-separated numbers from the seed's schedule.
     #[arg(long, value_delimiter = ',')]
     only: Option<Vec<usize>>,
-    /// Looks for the fewest faults that break the rule which all of them break, each attempt in a process of its own. The
-    /// files that are asked for tell of the run with those that are left.
+    /// Searches for a minimal set of faults that violates the same invariant, running each attempt
+    /// in a new process. `--trace` and `--history` record the minimized run.
     #[arg(long)]
     shrink: bool,
-    /// Writes everything that happens to a file.
+    /// Writes a trace of all events to this file.
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// What the nodes log, as in `info,raft=trace`: its hash is told, and it stands in the file of `--trace`.
+    /// Log filter for the nodes, such as `info,raft=trace`. A hash of the log is printed, and the
+    /// log is included in the `--trace` file.
     #[arg(long)]
     log: Option<String>,
-    /// Writes what clients did to a file, one call a line.
+    /// Writes the history of client calls to this file, as JSON Lines.
     #[arg(long)]
     history: Option<PathBuf>,
-    /// Plants a bug, in a build with the feature `mutants`.
+    /// Enables a mutant (a deliberate bug). Requires a build with the `mutants` feature.
     #[arg(long)]
     mutant: Option<Mutant>,
-    /// Lists the bugs that can be planted: the name, the minutes of faults that it needs, the promise that it breaks, the faults that it needs.
+    /// Lists the mutants. The columns are name, minutes of faults needed, violated invariant and
+    /// faults needed.
     #[arg(long)]
     mutants: bool,
-    /// Runs nothing, and judges the order of the calls in a file of this form.
+    /// Checks a file in the `--history` format for linearizability instead of running a simulation.
     #[arg(long, conflicts_with_all = ["seed", "shrink", "trace", "history"])]
     check: Option<PathBuf>,
 }
@@ -72,7 +76,8 @@ fn main() -> anyhow::Result<ExitCode> {
         list_mutants();
         return Ok(ExitCode::SUCCESS);
     };
-    // Hash maps and the like take their seeds from the system: here they take them from ours.
+    // Hash maps normally take their seeds from the operating system. Derive them from our seed
+    // instead.
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     if let Some(mutant) = args.mutant {
         plant(mutant)?;
@@ -84,7 +89,8 @@ fn main() -> anyhow::Result<ExitCode> {
         _ => Trace::default(),
     };
     let filter = args.log.as_deref().or(args.trace.as_ref().map(|_| "info"));
-    // Always: what it draws for its hash maps would change the run.
+    // Always install the subscriber. Its hash maps consume random numbers, so omitting it would
+    // change the run.
     log_to(&trace, filter.unwrap_or("off"))?;
     let options = Options {
         seed,
@@ -137,10 +143,10 @@ fn plant(mutant: Mutant) -> anyhow::Result<()> {
 
 #[cfg(not(feature = "mutants"))]
 fn plant(mutant: Mutant) -> anyhow::Result<()> {
-    anyhow::bail!("{mutant} cannot be planted in this build: build it with `--features mutants`")
+    anyhow::bail!("cannot enable mutant {mutant} in this build; rebuild with `--features mutants`")
 }
 
-/// Judges the calls that a file tells of.
+/// Checks the history in the file at `path` and prints the result.
 fn check(path: &Path) -> anyhow::Result<ExitCode> {
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| History::read(std::io::BufReader::new(file)));
@@ -164,8 +170,8 @@ fn check(path: &Path) -> anyhow::Result<ExitCode> {
 
 fn tell_order(judged: &Judgement) {
     println!(
-        "order: {} calls to {} conversations judged, {} calls beside others, {} conversations not decided, \
-         {} agents",
+        "linearizability: checked {} calls to {} conversations ({} concurrent calls, {} \
+         conversations undecided) and {} agents",
         judged.calls,
         judged.conversations,
         judged.side_by_side,
@@ -173,11 +179,11 @@ fn tell_order(judged: &Judgement) {
         judged.agents
     );
     for id in &judged.not_decided {
-        println!("not decided: the order of calls to conversation {id}");
+        println!("undecided: linearizability of conversation {id}");
     }
 }
 
-/// Says what does not hold and how to see it again; the last line.
+/// Prints any violations with a replay command, then the summary line, and returns the exit code.
 fn conclude((args, seed): (&Args, u64), report: &Report, hash: &str) -> ExitCode {
     let hours = report.ran_ms as f64 / 3_600_000.0;
     for violation in &report.violations {
@@ -194,8 +200,9 @@ fn conclude((args, seed): (&Args, u64), report: &Report, hash: &str) -> ExitCode
     }
 }
 
-/// The command that gives the same run: by a build like this one, since another profile may give another run. Features that
-/// only a build with the tests of other crates has (`domain/defects`) are at rest in it, and change none.
+/// Returns the command that reproduces this run. It uses the same build profile, because another
+/// profile may produce a different run. Features enabled only by other crates' tests
+/// (`domain/defects`) are inactive here and have no effect.
 fn replay(args: &Args, seed: u64) -> String {
     let profile = match cfg!(debug_assertions) {
         true => "",
@@ -217,7 +224,8 @@ fn replay(args: &Args, seed: u64) -> String {
     )
 }
 
-/// Plays the whole plan, shrinks it while the same rule is broken, and plays what is left.
+/// Runs the full fault schedule, shrinks it while the same invariant is violated, and runs the
+/// result.
 fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
     let program = std::env::current_exe()?;
     let play = |numbers: &[usize]| {
@@ -230,14 +238,14 @@ fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
     let Some(sought) = broken(&String::from_utf8_lossy(&whole.stdout)) else {
         anyhow::ensure!(
             whole.status.success(),
-            "the whole plan ended with {}",
+            "the run with the full fault schedule failed with {}",
             whole.status
         );
         println!(
-            "all {} faults: holds, there is nothing to shrink",
+            "all {} faults: passed, nothing to shrink",
             all.len()
         );
-        // It tells of the run, as the last line of any other does.
+        // End with the summary line, as every other run does.
         let printed = String::from_utf8_lossy(&whole.stdout);
         println!("{}", printed.lines().last().unwrap_or_default());
         return Ok(ExitCode::SUCCESS);
@@ -248,9 +256,9 @@ fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
         let found = output.and_then(|output| broken(&String::from_utf8_lossy(&output.stdout)));
         let same = found.as_ref() == Some(&sought);
         let told = match found {
-            Some(other) if !same => format!("another rule: {other}"),
-            Some(_) => "the same".to_owned(),
-            None => "holds".to_owned(),
+            Some(other) if !same => format!("different violation: {other}"),
+            Some(_) => "same violation".to_owned(),
+            None => "passed".to_owned(),
         };
         println!("{} of {} faults: {told}", numbers.len(), all.len());
         same
@@ -267,7 +275,7 @@ fn fewest(args: &Args, seed: u64, plan: &[Fault]) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// The arguments of a run with these faults of the plan alone.
+/// Returns the arguments for a run that injects only the faults in `numbers`.
 fn again(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
     let (seed, hours) = (seed.to_string(), args.hours.to_string());
     let mut words = vec!["--seed".to_owned(), seed, "--hours".to_owned(), hours];
@@ -285,7 +293,7 @@ fn again(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
     words
 }
 
-/// The arguments by which a run writes what was asked for beside its report.
+/// Returns the `--trace`, `--history` and `--log` arguments to forward to a child run.
 fn written(args: &Args) -> Vec<OsString> {
     let files = [("--trace", &args.trace), ("--history", &args.history)];
     let mut words = Vec::new();
@@ -327,11 +335,11 @@ fn tell(report: &Report, took_s: f64) {
         report.messages
     );
     let [done, refused, unknown] = report.calls;
-    println!("calls: {done} done, {refused} refused, {unknown} unknown");
+    println!("calls: {done} succeeded, {refused} refused, {unknown} unknown");
     tell_order(&report.judged);
     let carried = report.carried;
     println!(
-        "network: {} pieces, {} MiB, {} sent again, {} connections",
+        "network: {} packets, {} MiB, {} retransmissions, {} connections",
         carried.pieces,
         carried.bytes >> 20,
         carried.again,
@@ -344,11 +352,11 @@ fn tell(report: &Report, took_s: f64) {
         .collect();
     println!("faults: {}", faults.join(", "));
     for (why, count) in &report.failures {
-        println!("{count} processes ended: {why}");
+        println!("{count} processes exited: {why}");
     }
 }
 
-/// What nodes and libraries log goes beside the trace.
+/// Sends the log output of nodes and libraries to the trace.
 fn log_to(trace: &Trace, filter: &str) -> anyhow::Result<()> {
     use tracing_subscriber::prelude::*;
     let trace = trace.clone();
@@ -377,7 +385,8 @@ impl Write for Lines {
     }
 }
 
-/// Seconds since the machine started: the process's own clocks are simulated.
+/// Returns the system uptime in seconds. It measures real time, because the process's own clocks
+/// are simulated.
 fn uptime_s() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     text.split(' ')
@@ -391,7 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_faults_that_planted_bugs_need_are_known_here() {
+    fn faults_required_by_mutants_exist() {
         for bug in mutants::ALL {
             let known = kinds(bug.faults()).is_ok_and(|kinds| !kinds.is_empty());
             assert!(known, "{} needs {}", bug.name, bug.faults());
@@ -399,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn the_run_that_is_left_after_shrinking_writes_what_was_asked_for() {
+    fn minimized_run_receives_output_arguments() {
         let asked = ["--trace", "t.txt", "--history", "h.jsonl", "--log", "info"];
         let words = ["sim", "--seed", "7", "--shrink"].into_iter().chain(asked);
         assert_eq!(written(&Args::parse_from(words)), asked);
@@ -408,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_replayed_by_the_profile_that_it_was_built_with() {
+    fn replay_command_uses_same_build_profile() {
         let words = ["sim", "--seed", "7", "--hours", "0.02", "--only", "3,5"];
         let profile = if cfg!(debug_assertions) {
             ""

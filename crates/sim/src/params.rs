@@ -1,91 +1,95 @@
-//! What a seed stands for: how many sites, how far apart, who calls, which faults.
-//! Promise: everything is drawn from the seed and the options alone.
-//! Not here: when which fault comes (`faults::plan`).
+//! The parameters of a run: cluster layout, network latency, workload and fault rate.
+//!
+//! All values are derived from the seed and the options. The fault schedule is generated in
+//! `faults::schedule`.
 
 use std::fmt;
 
 use node::Profile;
 use runtime::Random;
 
-/// Milliseconds of a simulated hour.
+/// Milliseconds per simulated hour.
 const HOUR_MS: f64 = 3_600_000.0;
 
-/// From so many hours on a run is a night of distant regions: few write, faults are far between, and what is timed in
-/// minutes and hours comes to its end.
+/// Runs of at least this many hours use a night workload: distant regions, little traffic and
+/// infrequent faults. This lets timers of minutes or hours expire.
 const NIGHT_HOURS: f64 = 2.0;
 
-/// A wall clock that nobody sets is off by so much at most.
+/// Maximum offset of an unsynchronized wall clock, in milliseconds.
 pub const CLOCK_OFF_MS_MAX: u64 = 600_000;
-/// The clocks of a machine run too fast or too slow by so many millionths at most: as much as the time service of a
-/// system makes up for.
+/// Maximum clock drift, in parts per million. This is the most that a system time service corrects.
 pub const DRIFT_PPM_MAX: u64 = 500;
 
-/// One seed in so many is crowded.
+/// One in this many seeds is crowded, with far more customers than agents.
 const CROWDED_ONE_IN: u64 = 16;
-/// Customers of each site in a crowd: with all of them in line, the login of one agent brings more matches than end one
-/// entry.
+/// Customers per site in a crowded run. When all are queued, one agent's login yields more matches
+/// than fit in one log entry.
 const CROWD: usize = 150;
-/// Each of a crowd does something at most as often.
+/// Minimum mean pause between a customer's actions in a crowded run, in milliseconds.
 const CROWD_PACE_MS: u64 = 20_000;
 
-/// What was asked for.
+/// The user's inputs, from which all other parameters are derived.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
-    /// The seed.
+    /// The random seed.
     pub seed: u64,
-    /// Simulated hours of the phase with faults.
+    /// Length of the fault phase, in simulated hours.
     pub hours: f64,
 }
 
-/// What one run does.
+/// The parameters of one run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Params {
-    /// The seed.
+    /// The random seed.
     pub seed: u64,
-    /// How long faults come, simulated milliseconds.
+    /// Length of the fault phase, in simulated milliseconds.
     pub safety_ms: u64,
-    /// Nodes of each site, in the order of the sites.
+    /// Number of nodes in each site.
     pub sites: Vec<usize>,
-    /// All sites share one cell; else each has its own, and work crosses them.
+    /// If true, all sites share one cell. Otherwise each site has its own, and conversations are
+    /// routed across cells.
     pub one_cell: bool,
-    /// A site whose agents stay at home: all its customers are served by others.
+    /// A site with no agents logged in, whose customers must be served by other sites.
     pub unstaffed: Option<usize>,
-    /// The last node is not there when the cluster forms: it joins later.
+    /// If true, the last node joins after the cluster has bootstrapped.
     pub joins_late: bool,
-    /// How far time moves at once.
+    /// Length of one simulation tick, in milliseconds.
     pub tick_ms: u64,
     /// The cluster's timing profile.
     pub profile: Profile,
-    /// One-way delay between two sites, at least and at most, microseconds; each pair has one between them.
+    /// Range of the one-way latency between sites, in microseconds. Each pair of sites gets a value
+    /// in this range.
     pub delay_us: (u64, u64),
-    /// How much longer a piece may take.
+    /// Maximum random extra latency per packet, in microseconds.
     pub jitter_us: u64,
-    /// Bytes that a connection has on the way in each direction.
+    /// Maximum bytes in flight per connection and direction.
     pub window: usize,
-    /// Customers of each site.
+    /// Number of customers per site.
     pub customers: usize,
-    /// They are so many that most wait for the few agents, who come at the same moments and take as much as they can.
+    /// If true, most customers wait in a queue, and a few high-capacity agents all log in at the
+    /// same moments.
     pub is_crowded: bool,
-    /// Mean pause between the acts of a customer or an agent, milliseconds.
+    /// Mean pause between the actions of a customer or agent, in milliseconds.
     pub pace_ms: u64,
-    /// What a sync of a disk takes.
+    /// Disk sync latency, in milliseconds.
     pub sync_ms: u64,
-    /// MiB of log that make a snapshot due; with 0 twice the last one is enough.
+    /// Log growth that triggers a snapshot, in MiB. With 0, a snapshot is due at twice the size of
+    /// the previous one.
     pub snapshot_log_mib: u32,
-    /// Entries that are kept behind a snapshot.
+    /// Number of log entries retained behind a snapshot.
     pub keep_entries: u32,
-    /// Mean pause between two faults, milliseconds.
+    /// Mean interval between faults, in milliseconds.
     pub fault_every_ms: u64,
-    /// Pause between two looks at what the nodes have, milliseconds.
+    /// Interval at which the checker polls the nodes, in milliseconds.
     pub look_ms: u64,
-    /// How far the wall clock of each node is off while no fault moves it, milliseconds.
+    /// Each node's wall clock offset when no fault overrides it, in milliseconds.
     pub clocks_ms: Vec<i64>,
-    /// By how many millionths the clocks of each node run too fast while no fault changes that.
+    /// Each node's clock drift when no fault overrides it, in parts per million.
     pub drifts_ppm: Vec<i64>,
 }
 
 impl Params {
-    /// Those of a seed.
+    /// Derives the parameters from the seed and run length in `options`.
     #[must_use]
     pub fn draw(options: &Options) -> Self {
         let random = Random::from_seed(options.seed ^ 0x5eed);
@@ -95,9 +99,10 @@ impl Params {
         let sites = between(3, 4 + u64::from(random.below(4) == 0)) as usize;
         let nodes = (0..sites).map(|_| 1 + usize::from(random.below(4) == 0));
         let sites: Vec<usize> = nodes.collect();
-        // Three sites are the least that forms.
+        // A cluster needs three sites to bootstrap, so only an additional node can join late.
         let spare = sites.len() > 3 || sites.last().is_some_and(|nodes| *nodes > 1);
-        // Most centers are quiet most of the time: what rests and what times out comes into its own there.
+        // Most contact centers are quiet most of the time. Quiet runs exercise idle behavior and
+        // timeouts.
         let quiet = random.below(3) == 0 || night;
         let snapshot_log_mib = u32::from(random.below(3) == 0);
         let keep_entries = [0, 20, 1_000][random.below(3) as usize];
@@ -146,9 +151,10 @@ impl Params {
                 _ => between(0, 3),
             },
             snapshot_log_mib,
-            // With frequent snapshots and nothing kept, an entry is purged before any witness has seen it.
+            // With frequent snapshots and no retained entries, an entry could be purged before any
+            // observer sees it.
             keep_entries: keep_entries.max(if snapshot_log_mib == 0 { 100 } else { 0 }),
-            // A short run has its faults too.
+            // Cap the interval so that short runs also get faults.
             fault_every_ms: (between(4_000, 40_000) * if night { 10 } else { 1 })
                 .min((options.hours * HOUR_MS) as u64 / 4)
                 .max(1),
@@ -158,15 +164,15 @@ impl Params {
         }
     }
 
-    /// Nodes in all.
+    /// Returns the total number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.sites.iter().sum()
     }
 }
 
-/// How far the clocks of so many nodes are off: not at all in every second seed, each by itself, and by `most`, in the
-/// others.
+/// Returns a clock error for each node. All are zero for half of the seeds, and otherwise each is
+/// drawn from `-max..=max`.
 fn each(seed: u64, nodes: usize, most: u64) -> Vec<i64> {
     let random = Random::from_seed(seed);
     let off = random.below(2) == 0;
@@ -178,12 +184,13 @@ impl fmt::Display for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "sites {:?}{}{}{}, profile {:?}, tick {} ms, delay {}-{} us + {} us, window {} B, {} customers a site, pace {} ms, \
-             sync {} ms, {} entries kept, a fault each {} ms, {} s of faults, wall clocks off by {:?} ms, clocks too fast by {:?} ppm",
+            "sites {:?}{}{}{}, profile {:?}, tick {} ms, delay {}-{} us + {} us, window {} B, {} \
+             customers per site, pace {} ms, sync {} ms, {} trailing entries, mean fault \
+             interval {} ms, {} s of faults, clock offsets {:?} ms, clock drifts {:?} ppm",
             self.sites,
             if self.one_cell { ", one cell" } else { "" },
             match self.unstaffed {
-                Some(site) => format!(", nobody works at site {site}"),
+                Some(site) => format!(", no agents at site {site}"),
                 None => String::new(),
             },
             if self.joins_late {
@@ -213,7 +220,7 @@ impl fmt::Display for Params {
 mod tests {
     use super::*;
 
-    /// So many matches end one entry.
+    /// Maximum number of matches in one log entry.
     const MATCHES_MAX: usize = 64;
 
     fn of(seed: u64) -> Params {
@@ -221,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_is_a_night_with_few_writers_and_faults_far_between() {
+    fn long_run_has_little_traffic_and_infrequent_faults() {
         for seed in 1..=40 {
             let night = Params::draw(&Options { seed, hours: 4.0 });
             assert!(
@@ -233,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_seeds_are_crowded_and_nobody_there_is_in_a_hurry() {
+    fn few_seeds_are_crowded_and_those_have_slow_pace() {
         let all: Vec<Params> = (1..=200).map(of).collect();
         let crowded = all.iter().filter(|params| params.is_crowded);
         let crowded: Vec<&Params> = crowded.collect();
@@ -245,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_has_a_wall_clock_and_some_are_far_off() {
+    fn about_half_of_seeds_have_bounded_clock_offsets() {
         let all: Vec<Params> = (1..=40).map(of).collect();
         let most = CLOCK_OFF_MS_MAX as i64;
         for params in &all {
@@ -257,13 +264,13 @@ mod tests {
         let right = all.iter().filter(right).count();
         assert!(
             (10..=30).contains(&right),
-            "{right} seeds with right clocks"
+            "{right} seeds have exact clocks"
         );
         assert_eq!(of(7), of(7));
     }
 
     #[test]
-    fn the_clocks_of_every_second_run_go_wrong_by_a_little_from_its_beginning_to_its_end() {
+    fn about_half_of_seeds_have_bounded_clock_drift() {
         let all: Vec<Params> = (1..=40).map(of).collect();
         let most = DRIFT_PPM_MAX as i64;
         for params in &all {
@@ -273,6 +280,6 @@ mod tests {
         }
         let wrong = |params: &&Params| params.drifts_ppm.iter().any(|drift| *drift != 0);
         let wrong = all.iter().filter(wrong).count();
-        assert!((10..=30).contains(&wrong), "{wrong} seeds with a drift");
+        assert!((10..=30).contains(&wrong), "{wrong} seeds have clock drift");
     }
 }

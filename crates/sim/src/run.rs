@@ -1,6 +1,8 @@
-//! One run: the cluster forms, serves under faults, is mended, and has to serve everything that is open.
-//! Promise: a run ends; what it did is counted; the first violation ends it.
-//! Not here: what is drawn (`params`, `faults`), what is judged (`judge`).
+//! Drives one run: bootstrap the cluster, serve clients under faults, heal all faults, then verify
+//! that all open work completes.
+//!
+//! Every phase has a time limit, and the first violation ends the run. The inputs come from
+//! `params` and `faults`, and the invariants are evaluated by `checker`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,65 +23,70 @@ use crate::params::Params;
 use crate::trace::Trace;
 use crate::world::{Carried, End, World};
 
-/// A cluster forms within this, simulated milliseconds.
+/// Time limit for the cluster to bootstrap, in simulated milliseconds.
 const FORMS_MS: u64 = 180_000;
-/// Once all is mended, a leader is there and every node serves within this.
+/// Time limit for every node to become ready after all faults are healed.
 const SERVES_MS: u64 = 120_000;
-/// Then what does not come back has been taken out, and the nodes in its place have its votes, within this.
+/// Time limit for removing lost nodes and promoting their replacements to voters.
 const REPLACED_MS: u64 = 300_000;
-/// Then everything that is open has been served within this.
+/// Time limit for serving all open conversations.
 const DRAINS_MS: u64 = 3_600_000;
-/// Then no cell holds a place of another one's agents, and no claim is under way, within this.
+/// Time limit for all remote agent requests and reservations to be released. Also used for log
+/// compaction.
 const SETTLES_MS: u64 = 120_000;
-/// What a site has stored gets through within this: a customer who has opened as many conversations as are remembered waits
-/// until the first of them is forgotten.
+/// Time limit for delivering spooled messages. A customer at the limit of remembered open requests
+/// must first wait for the oldest one to expire.
 const SENT_ON_MS: u64 = REQUEST_KEPT_MS + SETTLES_MS;
-/// Then every call that stores a message has ended within this: three attempts of 60 s each, or six of 15 s, with
+/// Time limit for in-flight sends to complete: three attempts of 60 s or six of 15 s, plus the
 /// pauses between them.
 const ENDS_MS: u64 = 400_000;
-/// Then every node has read everything within this, and [`READ_MS`] for each conversation.
+/// Base time limit for the final reads on every node. [`READ_MS`] is added per conversation.
 const READS_MS: u64 = 600_000;
-/// Conversations are read one after the other, each in two round trips, the longest of which take 260 ms.
+/// Time allowed per conversation in the final reads. Reads are sequential and take two round trips
+/// of up to 260 ms each.
 const READ_MS: u64 = 600;
-/// While nothing arrives at any host, time moves on by so many milliseconds at once: as much as in seeds with long ticks.
+/// Maximum time step while no packet is due, in milliseconds. This is comparable to one tick in
+/// seeds with long ticks.
 const LEAP_MS: u64 = 5;
-/// The whole state of a cell is gone through so often, and at the end: each entry is judged by what it touches.
+/// Interval between full-state checks, which also run at the end. After each entry, only the state
+/// that it touched is checked.
 const SWEEP_MS: u64 = 1_000;
-/// A process that ended by itself is started again after this.
+/// Delay before restarting a process that exited by itself.
 const START_AGAIN_MS: u64 = 2_000;
-/// While faults come, of all customers together one has a message acknowledged in so many mean pauses of a single one.
+/// During the fault phase, at least one message must be acknowledged across all clients per this
+/// many mean pauses.
 const PAUSES_MAX: u64 = 4;
-/// Of so many faults one can come, whatever they are.
+/// If at least this many faults are scheduled, at least one must be injected.
 const FAULTS_SURE: usize = 5;
 
-/// What a run did.
+/// The statistics and violations of a completed run.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Simulated milliseconds in all.
+    /// Total simulated time, in milliseconds.
     pub ran_ms: u64,
-    /// Entries applied.
+    /// Number of log entries applied across all groups.
     pub entries: u64,
-    /// Terms in which somebody led.
+    /// Number of terms that had a leader.
     pub elections: u64,
-    /// Faults that came, by kind.
+    /// Number of faults injected, by kind.
     pub faults: BTreeMap<Kind, u64>,
-    /// Processes that ended by themselves, by what they said.
+    /// Number of processes that exited by themselves, by reason.
     pub failures: BTreeMap<String, u64>,
-    /// Conversations that clients were told of.
+    /// Number of conversations that clients observed.
     pub conversations: usize,
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub messages: usize,
-    /// Calls that ended so: done, refused, unknown.
+    /// Number of calls by outcome: succeeded, refused and unknown.
     pub calls: [usize; 3],
-    /// What the network carried.
+    /// Network traffic counters.
     pub carried: Carried,
-    /// What the order of calls was judged by.
+    /// The result of the linearizability check.
     pub judged: Judgement,
-    /// What does not hold.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 
-/// A run under way.
+/// A simulation run in progress.
 pub struct Run {
     params: Params,
     world: World,
@@ -92,31 +99,31 @@ pub struct Run {
     swept_ms: u64,
 }
 
-/// Why a phase ended early.
+/// Signals that a phase ended early because of a violation.
 struct Violated;
 
-/// A run in which next to nothing happens has shown nothing. What the control group and elections add to the logs is no
-/// sign of life.
+/// Rejects a run with too few messages or no injected faults, because it tested nothing. Log
+/// entries do not count, since elections and the control group produce them without any clients.
 fn check_shows(params: &Params, planned: usize, report: &Report) -> Result<(), Violation> {
     let messages_min = 1 + params.safety_ms / (PAUSES_MAX * params.pace_ms);
     let seen = match (report.messages as u64, planned) {
         (messages, _) if messages < messages_min => {
-            format!("{messages} messages were acknowledged")
+            format!("only {messages} messages were acknowledged")
         }
         (_, planned) if planned >= FAULTS_SURE && report.faults.is_empty() => {
-            format!("none of {planned} faults could come")
+            format!("none of the {planned} scheduled faults could be injected")
         }
         _ => return Ok(()),
     };
     Err(Violation::new(
-        "something happens in every run",
+        "every run exercises the cluster",
         "the run",
         seen,
     ))
 }
 
 impl Run {
-    /// A run of a seed, with nothing running yet.
+    /// Sets up a run without starting any node.
     pub fn new(params: &Params, trace: Trace) -> Self {
         let judge = Judge::new(trace.clone());
         let mut world = World::new(params.seed, params.tick_ms, params.window, trace);
@@ -135,9 +142,9 @@ impl Run {
         }
     }
 
-    /// Plays it with these faults.
+    /// Executes the run with the given fault schedule and returns its report.
     pub fn play(mut self, plan: &[Fault]) -> Report {
-        // A violation is kept by the judge: it ends the run, whatever phase that is.
+        // The error can be ignored because the checker has already recorded the violation.
         drop(self.phases(plan));
         let params = self.params.clone();
         let mut report = self.report();
@@ -155,7 +162,7 @@ impl Run {
         self.safety(plan)?;
         self.mend_all();
         self.liveness()?;
-        self.until(ENDS_MS, "every message is answered", |run| {
+        self.until(ENDS_MS, "every send completes", |run| {
             run.shared.is_told()
         })?;
         self.last_reads()?;
@@ -164,7 +171,8 @@ impl Run {
         Ok(())
     }
 
-    /// What sites have stored stands in the end. A disk that was damaged or is gone may have had the only copy.
+    /// Checks that all spooled messages were delivered. Skipped if any disk was damaged or lost,
+    /// because it may have held the only copy.
     fn check_stored(&self) {
         if self.faults.has_damaged() || !self.cluster.lost().is_empty() {
             return;
@@ -177,7 +185,7 @@ impl Run {
         self.judge.check(found);
     }
 
-    /// Distances between the hosts of different sites; those of one site are near each other.
+    /// Sets the latency of every link: random between sites, and low within a site.
     fn set_links(&mut self) {
         let sites = self.params.sites.len();
         let nodes = self.cluster.nodes();
@@ -212,7 +220,7 @@ impl Run {
             self.cluster.start(&mut self.world, *at, &self.params);
         }
         let formed = |run: &Self| first.iter().all(|at| run.cluster.is_ready(*at));
-        self.until(FORMS_MS, "the cluster forms", formed)
+        self.until(FORMS_MS, "the cluster bootstraps", formed)
     }
 
     fn safety(&mut self, plan: &[Fault]) -> Result<(), Violated> {
@@ -231,7 +239,7 @@ impl Run {
                 );
                 match came {
                     true => self.judge.did(|| fault.to_string()),
-                    false => self.judge.note(|| format!("{fault} (not possible)")),
+                    false => self.judge.note(|| format!("{fault} (skipped)")),
                 }
             }
             self.mend(now_ms);
@@ -269,23 +277,23 @@ impl Run {
         }
     }
 
-    /// Every node serves. One that gives up, because its disk is damaged, gets another machine first.
+    /// Waits until every node is ready, replacing any node that fails because its disk is damaged.
     fn serve(&mut self) -> Result<(), Violated> {
         let serves = |run: &Self| run.all().all(|at| run.cluster.is_ready(at));
         loop {
-            self.until(SERVES_MS, "a mended cluster serves at every node", |run| {
+            self.until(SERVES_MS, "every node becomes ready after faults end", |run| {
                 run.cluster.gave_up().is_some() || serves(run)
             })?;
             let Some(at) = self.cluster.gave_up() else {
                 return Ok(());
             };
-            self.judge.did(|| format!("node {at} gets another disk"));
+            self.judge.did(|| format!("node {at} is replaced with an empty disk"));
             self.down_since.remove(&at);
             self.cluster.replace(&mut self.world, at, &self.params);
         }
     }
 
-    /// An operator gives another machine to each node that does not come back, and takes out what it was.
+    /// Replaces each permanently lost node and has an operator remove the old one from the cluster.
     fn replace_lost(&mut self) -> Result<(), Violated> {
         self.cluster.replace_lost(&mut self.world, &self.params);
         self.serve()?;
@@ -299,7 +307,7 @@ impl Run {
             let is_done = |at| cluster.holds_its_votes(at) && cluster.has_forgotten_removed(at);
             is_out.load(Ordering::Relaxed) && run.all().all(is_done)
         };
-        self.until(REPLACED_MS, "what is lost is replaced", replaced)
+        self.until(REPLACED_MS, "lost nodes are replaced", replaced)
     }
 
     fn liveness(&mut self) -> Result<(), Violated> {
@@ -311,16 +319,17 @@ impl Run {
                     .cells()
                     .all(|(_, cell)| cell.state().meta().open == 0)
             });
-            // What nobody serves ends too, once its customer has left.
+            // An unserved conversation also ends once its customer leaves, so check the waiting
+            // customers too.
             over && run.shared.is_served()
         };
         self.until_done(
-            (DRAINS_MS, "a mended cluster serves everything that is open"),
+            (DRAINS_MS, "all open conversations are served after faults end"),
             drained,
             Self::open_one,
         )?;
         self.until_done(
-            (SETTLES_MS, "every claim on another cell settles"),
+            (SETTLES_MS, "every remote agent request is released"),
             |run| run.claiming_one().is_none(),
             Self::claiming_one,
         )?;
@@ -328,12 +337,12 @@ impl Run {
             let kept = run.all().filter_map(|at| run.cluster.inside(at));
             kept.map(|inside| inside.stored_messages()).sum::<usize>() == 0
         };
-        self.until(SENT_ON_MS, "what a site has stored gets through", sent_on)?;
+        self.until(SENT_ON_MS, "spooled messages are delivered", sent_on)?;
         let bounded = |run: &Self| run.all().all(|at| run.cluster.logs_are_bounded(at));
-        self.until(SETTLES_MS, "no log keeps more than it must", bounded)
+        self.until(SETTLES_MS, "every log is compacted", bounded)
     }
 
-    /// A conversation that has not ended, if there is one.
+    /// Returns any conversation that has not ended.
     fn open_one(&self) -> Option<ConversationId> {
         self.judge.groups(|groups| {
             let all = groups
@@ -345,7 +354,7 @@ impl Run {
         })
     }
 
-    /// A conversation for which an agent of another cell is claimed or taken, if there is one.
+    /// Returns any conversation with an outstanding remote agent request or reservation.
     fn claiming_one(&self) -> Option<ConversationId> {
         self.judge.groups(|groups| {
             let mut cells = groups.cells();
@@ -369,12 +378,12 @@ impl Run {
         })
     }
 
-    /// The places of all nodes: once all is mended each of them has to serve.
+    /// Returns the indexes of all nodes. Each must be ready once all faults are healed.
     fn all(&self) -> std::ops::Range<usize> {
         0..self.cluster.nodes().len()
     }
 
-    /// Every node reads every conversation.
+    /// Reads every conversation through every node.
     fn last_reads(&mut self) -> Result<(), Violated> {
         let nodes = self.cluster.nodes().iter();
         let addresses: Vec<String> = nodes
@@ -408,7 +417,8 @@ impl Run {
         self.until_done((within_ms, what), holds, |_| None)
     }
 
-    /// The same for what is about conversations: `left` names one that keeps it from its end.
+    /// Steps the simulation until `condition` is true. After `within_ms`, reports a liveness
+    /// violation about the conversation that `remaining` returns, if any.
     fn until_done(
         &mut self,
         (within_ms, what): (u64, &'static str),
@@ -419,7 +429,8 @@ impl Run {
         let mut look_ms = began_ms;
         loop {
             let now_ms = self.world.now_ms();
-            // It may take a look at every entry of every node.
+            // Evaluate the condition only at the poll interval, because it may scan every entry on
+            // every node.
             if now_ms >= look_ms {
                 look_ms = now_ms + self.params.look_ms;
                 if holds(self) {
@@ -430,7 +441,7 @@ impl Run {
                 let subject = left(self).map(|id| format!("conversation {id}"));
                 let subject = subject.unwrap_or_else(|| "the cluster".to_owned());
                 let (within_s, standing) = (within_ms / 1_000, self.standing());
-                let seen = format!("it has not within {within_s} s: {standing}");
+                let seen = format!("timed out after {within_s} s: {standing}");
                 let mut violation = Violation::new("liveness", &*subject, seen);
                 violation.before.push(format!("rule: {what}"));
                 violation.before.extend(self.judge.past(&subject));
@@ -441,7 +452,7 @@ impl Run {
         }
     }
 
-    /// Who is up and how far, for whoever reads why nothing goes on.
+    /// Describes the status and Raft progress of every node, for liveness violation reports.
     fn standing(&self) -> String {
         let node = |at: usize| {
             let up = self.world.is_up(self.cluster.nodes()[at].host);
@@ -457,7 +468,7 @@ impl Run {
                 };
                 groups.iter().map(status).collect::<Vec<_>>().join("; ")
             });
-            format!("node {at} up {up} ready {ready} ended {ended:?} {status:?}")
+            format!("node {at} up {up} ready {ready} exit {ended:?} {status:?}")
         };
         let nodes: Vec<String> = (0..self.cluster.nodes().len()).map(node).collect();
         nodes.join(" | ")
@@ -480,14 +491,15 @@ impl Run {
         }
     }
 
-    /// Goes through everything that the entries have made, whatever they touched.
+    /// Runs the full-state and disk usage checks.
     fn sweep(&self) {
         let swept = self.judge.groups(|groups| groups.sweep());
         self.judge.check(swept);
         self.judge.check_files(self.cluster.nodes().len());
     }
 
-    /// Starts processes again that ended by themselves; one that was not asked to must have its disk to blame.
+    /// Restarts processes that exited by themselves, and checks that each fatal error was caused by
+    /// a disk failure.
     fn look_after_processes(&mut self, now_ms: u64) {
         for at in 0..self.cluster.nodes().len() {
             let Some(ended) = self.cluster.ended(at) else {
@@ -495,7 +507,7 @@ impl Run {
             };
             let node = &self.cluster.nodes()[at];
             if self.world.is_up(node.host) {
-                self.judge.did(|| format!("node {at} ended: {ended}"));
+                self.judge.did(|| format!("node {at} exited: {ended}"));
                 if let Ended::GaveUp(why) = &ended {
                     self.judge.check(blames_disk(at, &node.disk, why));
                 }
@@ -522,7 +534,7 @@ impl Run {
     fn report(self) -> Report {
         let judge = &self.judge;
         let (ran_ms, carried) = (self.world.now_ms(), self.world.net().carried());
-        // Calls that are under way end with it, and stand in the history.
+        // Dropping the world cancels in-flight calls, which adds them to the history.
         drop(self.world);
         let judged = judge.conclude();
         let count = |outcome| judge.history(|history| history.count(outcome));
@@ -545,7 +557,7 @@ impl Run {
         }
     }
 
-    /// The judge, who outlives the run.
+    /// Returns a handle to the checker, which remains usable after the run.
     pub fn judge(&self) -> Judge {
         self.judge.clone()
     }
@@ -557,7 +569,7 @@ mod tests {
     use crate::params::Options;
 
     #[test]
-    fn a_run_without_messages_or_without_any_of_its_faults_shows_nothing() {
+    fn rejects_run_without_messages_or_injected_faults() {
         let params = Params {
             safety_ms: 90_000,
             pace_ms: 20_000,
@@ -576,7 +588,7 @@ mod tests {
             check_shows(&params, planned, &report).is_ok()
         };
         assert!(shows(2, 9, Some(Kind::Crash)));
-        assert!(shows(2, 1, None), "a single one may not be possible");
+        assert!(shows(2, 1, None), "a single scheduled fault may be skipped");
         assert!(!shows(1, 9, Some(Kind::Crash)));
         assert!(!shows(2, 9, None));
     }

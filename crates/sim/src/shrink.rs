@@ -1,16 +1,18 @@
-//! Fewest faults that still fail.
-//! Promise: what is given back breaks the rule that the whole broke; at most [`RUNS_MAX`] runs are made.
-//! Not here: running (`main` starts a process for each attempt, so that none meets what another left behind).
+//! Minimizes a failing fault schedule.
 //!
-//! The way is that of delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input",
-//! 2002): leave out a part; where it still fails, go on without that part; where nothing can be left out, try smaller
-//! parts.
+//! The result violates the same invariant as the full schedule, and the search takes at most
+//! [`RUNS_MAX`] runs. `main` runs each attempt in a new process so that attempts cannot affect each
+//! other.
+//!
+//! The algorithm is delta debugging (Zeller and Hildebrandt, "Simplifying and isolating
+//! failure-inducing input", 2002). It drops a chunk of faults whenever the run still fails without
+//! it, and then tries smaller chunks.
 
-/// Attempts, each a whole run.
+/// Maximum number of attempts, each of which is a full simulation run.
 pub const RUNS_MAX: usize = 200;
 
-/// The rule that a run broke first, by what it printed; none where all held. Of the rules of a cell it is the one of them, of
-/// liveness what did not come about.
+/// Parses a run's output and returns the first violated invariant, or `None` if the run passed. For
+/// state machine and liveness violations, the result includes the specific rule.
 pub fn broken(printed: &str) -> Option<String> {
     let mut lines = printed.lines();
     let rule = lines.find_map(|line| line.strip_prefix("violation: "))?;
@@ -20,7 +22,8 @@ pub fn broken(printed: &str) -> Option<String> {
     Some(words.join(", "))
 }
 
-/// The numbers without those that the failure does not need.
+/// Returns a subset of the fault `numbers` for which `fails` is still true, with unnecessary faults
+/// removed.
 pub fn shrink(numbers: &[usize], mut fails: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
     let mut needed = numbers.to_vec();
     let mut part = needed.len().div_ceil(2);
@@ -56,33 +59,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_needed_together_stays_and_nothing_else() {
+    fn keeps_only_jointly_required_faults() {
         let all: Vec<usize> = (0..100).collect();
         let needs = |numbers: &[usize]| numbers.contains(&17) && numbers.contains(&80);
         assert_eq!(shrink(&all, needs), [17, 80]);
     }
 
     #[test]
-    fn what_fails_without_any_fault_needs_none() {
+    fn failure_without_faults_shrinks_to_empty() {
         assert_eq!(shrink(&[1, 2, 3], |_| true), [] as [usize; 0]);
     }
 
     #[test]
-    fn two_runs_broke_the_same_where_the_first_rule_and_its_part_are_the_same() {
+    fn parses_first_violation_and_its_rule() {
         let held = "sites [1, 1, 1]\nseed 7 hours 0.1 violations 0 trace ab\n";
         assert_eq!(broken(held), None);
-        let one = "ran 5 s\nviolation: the rules of the cell\n  of group 1: x\n    rule: deadlines\n    entry 5\n\
-                   violation: liveness\n  of the cluster: y\n    rule: it forms\n";
+        let one = "ran 5 s\nviolation: state machine invariants\n  group 1: x\n    rule: deadlines\n    \
+         entry 5\nviolation: liveness\n  the cluster: y\n    rule: it forms\n";
         assert_eq!(
             broken(one).as_deref(),
-            Some("the rules of the cell, deadlines")
+            Some("state machine invariants, deadlines")
         );
-        let plain = "violation: log matching\n  of entry 5: z\nreplay: cargo run\n";
+        let plain = "violation: log matching\n  entry 5: z\nreplay: cargo run\n";
         assert_eq!(broken(plain).as_deref(), Some("log matching"));
     }
 
     #[test]
-    fn attempts_are_bounded_and_what_is_left_fails() {
+    fn attempts_are_bounded_and_result_still_fails() {
         let all: Vec<usize> = (0..1_000).collect();
         let mut runs = 0;
         let odd =

@@ -1,7 +1,8 @@
-//! The trace of a run: everything that happened, in order, as one hash and on request as text.
-//! Promise: two runs with the same hash carried the same bytes between the same hosts at the same moments, met the
-//! same faults, applied the same entries and gave clients the same answers.
-//! Not here: what is logged by the nodes (`main` writes that beside it).
+//! The trace of a run: a hash of all events in order, optionally also written as text.
+//!
+//! Two runs with the same hash delivered the same bytes between the same hosts at the same times.
+//! They also had the same faults, applied entries and client responses. Node log output, which
+//! `main` forwards here, is hashed separately.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -10,10 +11,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Bytes of a piece that a file shows.
+/// Maximum bytes of each packet written to the trace file.
 const SHOWN_BYTES: usize = 256;
 
-/// A trace; clones share it.
+/// A handle to a run's trace. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Trace {
     inner: Arc<Mutex<Inner>>,
@@ -27,10 +28,10 @@ struct Inner {
 }
 
 impl Trace {
-    /// A trace that is also written to a file, a line for each note.
+    /// Creates a trace that also writes one line per event to the file at `path`.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn to_file(path: &Path) -> io::Result<Self> {
         let file = BufWriter::new(File::create(path)?);
         Ok(Self {
@@ -42,7 +43,7 @@ impl Trace {
         })
     }
 
-    /// Notes what happened at a moment of the world.
+    /// Records an event at simulated time `now_us`.
     pub fn note(&self, now_us: u64, what: impl FnOnce() -> String) {
         let what = what();
         let mut inner = self.inner.lock();
@@ -51,7 +52,7 @@ impl Trace {
         inner.write(|| format!("{now_us} {what}"));
     }
 
-    /// Notes that bytes arrived from one host at another.
+    /// Records the delivery of a packet from one host to another.
     pub(crate) fn piece(&self, now_us: u64, (from, to): (usize, usize), bytes: &[u8]) {
         let mut inner = self.inner.lock();
         for number in [now_us, from as u64, to as u64, bytes.len() as u64] {
@@ -66,17 +67,18 @@ impl Trace {
                 .map(|byte| format!("{byte:02x}"))
                 .collect();
             format!(
-                "{now_us} piece {from} {to} {} {} {shown}",
+                "{now_us} packet {from} {to} {} {} {shown}",
                 bytes.len(),
                 &hash[..16]
             )
         });
     }
 
-    /// A line of a node's own log. It has a hash of its own: how much is logged must not change that of what happened.
+    /// Records a line of node log output. Logs are hashed separately so that the log level does not
+    /// affect the event hash.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn logged(&self, line: &[u8]) -> io::Result<()> {
         let mut inner = self.inner.lock();
         inner.logged.update(line);
@@ -86,22 +88,22 @@ impl Trace {
         }
     }
 
-    /// The hash of all that was logged, 16 hex digits.
+    /// Returns the hash of all log output, as 16 hex digits.
     pub fn logged_hash(&self) -> String {
         let hash = self.inner.lock().logged.finalize().to_hex();
         hash[..16].to_owned()
     }
 
-    /// The hash of everything so far, 16 hex digits.
+    /// Returns the hash of all events so far, as 16 hex digits.
     pub fn hash(&self) -> String {
         let hash = self.inner.lock().hasher.finalize().to_hex();
         hash[..16].to_owned()
     }
 
-    /// Writes out what is buffered.
+    /// Flushes the trace file, if there is one.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn flush(&self) -> io::Result<()> {
         match &mut self.inner.lock().file {
             Some(file) => file.flush(),
@@ -113,7 +115,8 @@ impl Trace {
 impl Inner {
     fn write(&mut self, line: impl FnOnce() -> String) {
         if let Some(file) = &mut self.file {
-            // A full disk of the tester costs the text, not the run: the hash tells what happened.
+            // Ignore write errors such as a full disk. The run and its hash remain valid without
+            // the text.
             drop(writeln!(file, "{}", line()));
         }
     }

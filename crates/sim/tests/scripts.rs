@@ -1,22 +1,24 @@
-//! Claims about `seeds.sh` and `mutants.sh`, with a program in the place of `sim` that runs nothing.
+//! Tests of `seeds.sh` and `mutants.sh`, using a stub instead of the real `sim` binary.
 
 use std::path::Path;
 use std::process::Command;
 
-/// Runs a script with these words and variables; whether it is content, and what it printed.
+/// Runs a script with the given arguments and environment variables. Returns whether it succeeded
+/// and its standard output.
 fn run(script: &str, words: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(folder.join(script));
     command
         .args(words)
         .envs(variables.iter().copied())
-        .env("SIM", folder.join("tests/in_place_of_sim.sh"));
-    let output = command.output().expect("bash is there");
+        .env("SIM", folder.join("tests/fake_sim.sh"));
+    let output = command.output().expect("bash should be installed");
     let printed = String::from_utf8_lossy(&output.stdout);
     (output.status.success(), printed.into_owned())
 }
 
-/// Runs three seeds in that time, one of which may die; whether the script is content, and its last line.
+/// Runs three seeds with a time limit, crashing the seed named by `dies`. Returns whether the
+/// script succeeded and its last line.
 fn three_seeds(seconds_max: &str, dies: &str, seeds_min: &str) -> (bool, String) {
     let variables = [
         ("SECONDS_MAX", seconds_max),
@@ -29,48 +31,48 @@ fn three_seeds(seconds_max: &str, dies: &str, seeds_min: &str) -> (bool, String)
 }
 
 #[test]
-fn every_seed_that_had_the_time_must_have_run_to_its_end() {
+fn every_started_seed_must_finish() {
     let (content, last) = three_seeds("600", "", "3");
     assert!(content && last.starts_with("3 of 3 seeds,"), "{last}");
     let (content, last) = three_seeds("600", "2", "1");
     assert!(!content && last.starts_with("2 of 3 seeds,"), "{last}");
-    assert!(last.contains(" 1 DID NOT RUN TO THEIR END"), "{last}");
+    assert!(last.contains(" 1 DID NOT FINISH"), "{last}");
 }
 
 #[test]
-fn a_seed_that_comes_to_no_end_is_given_up_after_its_time_and_is_a_failure() {
+fn hanging_seed_times_out_and_fails() {
     let variables = [("HANGS", "2"), ("SEED_SECONDS_MAX", "0.1")];
     let (content, printed) = run("seeds.sh", &["2", "1", "0.1"], &variables);
     assert!(
-        !content && printed.contains("seed 2 did not run to its end, code 124"),
+        !content && printed.contains("seed 2 did not finish, exit code 124"),
         "{printed}"
     );
 }
 
 #[test]
-fn a_seed_that_fails_is_shown_with_its_first_violation_and_the_command_that_replays_it() {
+fn failed_seed_shows_first_violation_and_replay_command() {
     let (content, printed) = run("seeds.sh", &["1", "3", "0.1"], &[("SICK", "2")]);
     let shown = "seed 2 failed: violation: a rule\nreplay: sim --seed 2\n";
     assert!(!content && printed.contains(shown), "{printed}");
 }
 
 #[test]
-fn seeds_for_which_no_time_was_left_are_told_and_none_at_all_is_a_failure() {
+fn skipped_seeds_are_reported_and_running_none_fails() {
     let (content, last) = three_seeds("0", "", "1");
     assert!(
-        !content && last.contains(" 3 not begun within 0 s"),
+        !content && last.contains(" 3 not started within 0 s"),
         "{last}"
     );
 }
 
 #[test]
-fn fewer_seeds_than_were_asked_for_are_a_failure_though_all_of_them_hold() {
+fn running_fewer_than_minimum_seeds_fails() {
     let (content, last) = three_seeds("600", "", "4");
     assert!(!content && last.contains(", FEWER THAN 4,"), "{last}");
 }
 
 #[test]
-fn a_seed_that_does_not_hold_with_nothing_planted_finds_no_bug() {
+fn seed_that_fails_without_mutant_does_not_count_as_detection() {
     let planted = |variables: &[(&str, &str)]| run("mutants.sh", &["--seeds", "3"], variables);
     let (content, printed) = planted(&[("FOUND", "2")]);
     assert!(

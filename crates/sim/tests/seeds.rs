@@ -1,14 +1,14 @@
-//! Claims about whole runs, each in a process of its own.
+//! End-to-end tests that run each simulation in its own process.
 
 use std::process::Command;
 
-/// What a run printed, and whether it held.
+/// Runs `sim` for one seed. Returns whether it passed and its standard output.
 fn run(seed: u64, more: &[&str]) -> (bool, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
     command.args(["--seed", &seed.to_string()]).args(more);
     let output = command
         .output()
-        .expect("the program was built with its tests");
+        .expect("the sim binary should be built with the tests");
     (
         output.status.success(),
         String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -20,8 +20,8 @@ fn last_line(printed: &str) -> &str {
 }
 
 #[test]
-fn a_seed_gives_the_same_run_in_every_process_byte_for_byte() {
-    // Everything that every library logs at TRACE is a gigabyte: it is compared by its hash.
+fn seed_is_deterministic_across_processes() {
+    // TRACE output from all libraries is about a gigabyte, so compare its hash.
     let traced = |seed: u64| {
         let (held, printed) = run(seed, &["--hours", "0.002", "--log", "trace"]);
         assert!(held, "{printed}");
@@ -33,7 +33,7 @@ fn a_seed_gives_the_same_run_in_every_process_byte_for_byte() {
         );
         told
     };
-    // It comes to its end soon. `twice.sh` compares as many as one likes, and the gate some more.
+    // Seed 14 finishes quickly. `twice.sh` compares any seeds, and CI runs it on several more.
     let (first, again) = std::thread::scope(|scope| {
         let first = scope.spawn(|| traced(14));
         let again = traced(14);
@@ -43,7 +43,7 @@ fn a_seed_gives_the_same_run_in_every_process_byte_for_byte() {
 }
 
 #[test]
-fn a_run_that_writes_its_trace_and_history_takes_the_same_course() {
+fn writing_trace_and_history_does_not_change_the_run() {
     let file = |name| format!("{}/same-course-{name}", env!("CARGO_TARGET_TMPDIR"));
     let (trace, history) = (file("trace.txt"), file("history.jsonl"));
     let (_, plain) = run(14, &["--hours", "0.002"]);
@@ -54,7 +54,7 @@ fn a_run_that_writes_its_trace_and_history_takes_the_same_course() {
 }
 
 #[test]
-fn another_seed_gives_another_run() {
+fn different_seeds_give_different_runs() {
     let hash = |seed| {
         let (_, printed) = run(seed, &["--hours", "0.002", "--faults", "none"]);
         last_line(&printed).rsplit(' ').next().unwrap().to_owned()
@@ -63,19 +63,19 @@ fn another_seed_gives_another_run() {
 }
 
 #[test]
-fn a_leader_is_cut_off_between_a_commit_and_the_news_of_it() {
+fn leader_is_isolated_between_commit_and_its_propagation() {
     let is_parted = |seed| {
         let (held, printed) = run(seed, &["--hours", "0.003", "--faults", "half-heard"]);
         assert!(held, "{printed}");
         printed.contains(" isolate")
     };
-    // Where nobody writes in time the leader stays.
+    // Try several seeds, because the leader is isolated only if a client writes during the fault.
     assert!((1..=5).any(is_parted));
 }
 
 #[test]
-fn what_was_promised_holds_under_faults() {
-    // `seeds.sh` runs as many as one likes, and the gate some more.
+fn invariants_hold_under_faults() {
+    // `seeds.sh` runs any number of seeds, and CI runs it on many more.
     for seed in 5..=6 {
         let (held, printed) = run(seed, &["--hours", "0.003"]);
         assert!(held, "{printed}");

@@ -1,13 +1,16 @@
-//! The archive at size: space, memory, lookups and rebuild, on the machine's disk with sled.
-//! Promise: conversations of ten messages of 100 bytes, as a stored record has them: ids, authors and
-//! times beside the text.
-//! Not here: several nodes, copying from a peer.
+//! Benchmarks a large archive on the local disk with a sled index: disk usage, memory, lookup
+//! latency and rebuild speed.
 //!
-//! `cargo bench -p store --bench archive -- [CONVERSATIONS [FILE]]`: 100,000 by default; a file of plain
-//! lines gives the words of real messages, without it they are drawn from a list.
+//! Each conversation has ten 100-byte messages, encoded like a real record with IDs, authors and
+//! timestamps. Replication and copying from a peer are not measured.
 //!
-//! Goals: at most 1.3 times the text and 300 bytes on disk, index included; lookups within 5 ms at
-//! p99; 50,000 conversations a second when the index is built anew; memory that does not grow.
+//! Run it with `cargo bench -p storage --bench archive -- [CONVERSATIONS [FILE]]`. The default is
+//! 100,000 conversations. `FILE` is a text file with one real message per line; without it,
+//! messages are generated from a word list.
+//!
+//! Targets: at most 1.3 times the text size plus 300 bytes on disk per conversation, including the
+//! index; p99 lookup latency within 5 ms; an index rebuild at 50,000 conversations per second;
+//! constant memory use.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +25,7 @@ use store::archive::{
 };
 use tokio::time::{Duration, Instant};
 
-/// The node's.
+/// The same allocator that the server uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -31,14 +34,15 @@ const MESSAGES: u64 = 10;
 const MESSAGE_BYTES: usize = 100;
 const BATCH: u64 = 256;
 const AGENTS: u64 = 300;
-/// They close evenly over so many days.
+/// Number of days over which the close times are evenly spread.
 const DAYS: u64 = 10;
 const DAY_MS: u64 = 86_400_000;
 const START_MS: u64 = 20_454 * DAY_MS;
 const LOOKUPS: u64 = 20_000;
 const CELL: u32 = 1;
 
-/// The commonest words of service dialogues, for want of real ones.
+/// The most common words in customer service dialogues, used when no file of real messages is
+/// given.
 const WORDS: &str = "i you the to a my is it for and me can please that of on in your have order with not \
     this was what number be we will do yes no thank thanks are would like would help so help today there need \
     account from at card when just know any one time if get name but has been how return check payment still \
@@ -51,7 +55,7 @@ const WORDS: &str = "i you the to a my is it for and me can please that of on in
     restaurant table people seven eight nine hundred street avenue london berlin paris madrid reservation confirm";
 
 struct Texts {
-    /// Words, or whole lines of real messages.
+    /// Single words, or complete real messages if `are_lines` is set.
     parts: Vec<String>,
     are_lines: bool,
     random: Random,
@@ -61,7 +65,7 @@ impl Texts {
     fn new(file: Option<&Path>) -> Self {
         let parts = match file {
             Some(file) => fs::read_to_string(file)
-                .expect("the file of lines is readable")
+                .expect("the message file should be readable")
                 .lines()
                 .map(str::to_owned)
                 .collect(),
@@ -78,7 +82,8 @@ impl Texts {
         let draw = || self.random.below(self.parts.len() as u64) as usize;
         let mut text = String::new();
         while text.len() < MESSAGE_BYTES {
-            // Of words the smaller of two draws: the common ones come more often.
+            // For words, take the smaller of two random draws so that common words appear more
+            // often.
             let part = if self.are_lines {
                 draw()
             } else {
@@ -121,7 +126,7 @@ impl Texts {
         }
     }
 
-    /// What a stored conversation has, in the form of protocol buffers.
+    /// Builds a Protocol Buffers blob with the same shape as a real archived conversation.
     fn blob(&self, conversation: u64, closed_ms: u64, customer: &str, agent: &str) -> Bytes {
         let mut out = Vec::new();
         number(&mut out, 1, conversation);
@@ -193,10 +198,10 @@ fn resident_mib() -> u64 {
 
 fn bytes_below(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
-    let entries = fs::read_dir(dir).expect("the directory is there");
+    let entries = fs::read_dir(dir).expect("the directory should exist");
     let sizes = entries.map(|entry| {
-        let entry = entry.expect("an entry is readable");
-        let about = entry.metadata().expect("an entry is there");
+        let entry = entry.expect("the directory entry should be readable");
+        let about = entry.metadata().expect("the entry's metadata should be readable");
         match about.is_dir() {
             true => bytes_below(&entry.path()),
             false => about.blocks() * 512,
@@ -219,7 +224,7 @@ async fn append(archive: &Archive, texts: &Texts, all: u64) -> Vec<(u64, Bytes)>
             .collect();
         known.extend(batch.first().map(|r| (r.conversation, r.customer.clone())));
         let began = Instant::now();
-        archive.append(batch).await.expect("the disk takes it");
+        archive.append(batch).await.expect("the append should succeed");
         spent += began.elapsed();
         let done = (from + BATCH).min(all);
         for percent in [10, 50, 100] {
@@ -227,7 +232,7 @@ async fn append(archive: &Archive, texts: &Texts, all: u64) -> Vec<(u64, Bytes)>
                 told = percent;
                 let rate = done as f64 / spent.as_secs_f64();
                 println!(
-                    "{percent:>3} %: {done} conversations, {rate:.0} a second, resident {} MiB",
+                    "{percent:>3}%: {done} conversations, {rate:.0} per second, resident {} MiB",
                     resident_mib()
                 );
             }
@@ -269,7 +274,7 @@ async fn until_whole(archive: &Archive) {
     loop {
         match archive.get(CELL, 0).await {
             Err(ArchiveError::Rebuilding { .. }) => {}
-            answered => return drop(answered.expect("the index is built")),
+            answered => return drop(answered.expect("the index rebuild should succeed")),
         }
     }
 }
@@ -282,7 +287,7 @@ async fn measure(env: &Env, dir: &Path, all: u64, texts: &Texts) {
     let (disk, text) = (bytes_below(dir) / all, MESSAGES * MESSAGE_BYTES as u64);
     let index = bytes_below(&dir.join("index")) / all;
     println!(
-        "on disk: {disk} bytes a conversation, {index} of them index; text {text}, goal {}",
+        "on disk: {disk} bytes per conversation (index {index}); text {text}, target {}",
         text * 13 / 10 + 300
     );
 
@@ -290,16 +295,16 @@ async fn measure(env: &Env, dir: &Path, all: u64, texts: &Texts) {
     lookups(&archive, texts, &known).await;
     let began = Instant::now();
     let chained = archive.chain(CELL, 0, u64::MAX, [0; 16]).await;
-    let chained = chained.expect("every record is whole");
+    let chained = chained.expect("every record should be intact");
     assert_eq!(chained.count, all);
     println!(
-        "chain: {:.0} a second",
+        "range digest: {:.0} records per second",
         all as f64 / began.elapsed().as_secs_f64()
     );
     archive.close().await;
     drop(archive);
 
-    fs::remove_dir_all(dir.join("index")).expect("the index is there");
+    fs::remove_dir_all(dir.join("index")).expect("the index directory should exist");
     let began = Instant::now();
     let archive = open(env, dir).await;
     until_whole(&archive).await;
@@ -307,7 +312,7 @@ async fn measure(env: &Env, dir: &Path, all: u64, texts: &Texts) {
     let status = archive.status().await;
     assert_eq!((status.index, status.records), (IndexState::Whole, all));
     println!(
-        "index built anew: {:.0} conversations a second, resident {} MiB",
+        "index rebuild: {:.0} conversations per second, resident {} MiB",
         all as f64 / took,
         resident_mib()
     );
@@ -321,12 +326,12 @@ fn main() {
     let arguments: Vec<String> = numbers.collect();
     let all = arguments.first().map_or(CONVERSATIONS, |all| {
         all.parse()
-            .expect("the first argument is a number of conversations")
+            .expect("the first argument should be the number of conversations")
     });
     let texts = Texts::new(arguments.get(1).map(Path::new));
-    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let dir = tempfile::tempdir().expect("failed to create a temporary directory");
     let production =
-        Env::production(Threads::default(), Arc::new(SledIndexes)).expect("threads can be started");
+        Env::production(Threads::default(), Arc::new(SledIndexes)).expect("failed to start threads");
     let env = production.env();
     production.block_on(measure(&env, dir.path(), all, &texts));
 }

@@ -1,4 +1,4 @@
-//! Claims about the data directory.
+//! Tests of data directory locking and identity checks.
 
 use super::*;
 use runtime::memory::{self, MemoryDisk, Unsynced};
@@ -40,7 +40,7 @@ async fn refused(disk: &MemoryDisk, identity: Identity) -> String {
 }
 
 #[tokio::test]
-async fn a_claim_survives_a_crash() {
+async fn identity_survives_a_crash() {
     let disk = MemoryDisk::default();
     claimed(&disk).await;
     let disk = disk.crash(&Unsynced::Lost);
@@ -50,7 +50,7 @@ async fn a_claim_survives_a_crash() {
 }
 
 #[tokio::test]
-async fn a_second_process_is_refused_while_the_first_lives() {
+async fn second_process_is_rejected_while_the_lock_is_held() {
     let disk = MemoryDisk::default();
     let first = DataDir::open(&on(&disk), dir()).await.unwrap();
     let error = DataDir::open(&on(&disk), dir()).await.err().unwrap();
@@ -60,7 +60,7 @@ async fn a_second_process_is_refused_while_the_first_lives() {
 }
 
 #[tokio::test]
-async fn another_cluster_or_node_is_refused_by_name() {
+async fn mismatched_cluster_or_node_is_named_in_the_error() {
     let disk = MemoryDisk::default();
     claimed(&disk).await;
     let other = refused(
@@ -91,7 +91,7 @@ async fn another_cluster_or_node_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_directory_goes_on_as_another_node_of_its_cluster_and_of_no_other() {
+async fn identity_can_be_replaced_only_within_the_same_cluster() {
     let disk = MemoryDisk::default();
     claimed(&disk).await;
     let next = Identity {
@@ -114,7 +114,7 @@ async fn a_directory_goes_on_as_another_node_of_its_cluster_and_of_no_other() {
 }
 
 #[tokio::test]
-async fn another_profile_is_refused() {
+async fn changed_profile_is_rejected() {
     let disk = MemoryDisk::default();
     claimed(&disk).await;
     let error = refused(
@@ -132,7 +132,7 @@ async fn another_profile_is_refused() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_identity_is_refused() {
+async fn corrupt_identity_file_is_rejected() {
     let disk = MemoryDisk::default();
     claimed(&disk).await;
     disk.damage(&dir().join("identity"), 50, &[1]);
@@ -144,7 +144,7 @@ async fn a_flipped_bit_in_the_identity_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_without_identity_is_refused() {
+async fn log_without_identity_is_rejected() {
     let disk = MemoryDisk::default();
     let open = Open {
         create: Create::New,
@@ -161,7 +161,7 @@ async fn a_log_without_identity_is_refused() {
 }
 
 #[tokio::test]
-async fn a_directory_that_is_a_file_is_named() {
+async fn error_names_a_path_that_is_not_a_directory() {
     let parent = tempfile::tempdir().unwrap();
     let path = parent.path().join("taken");
     std::fs::write(&path, "x").unwrap();

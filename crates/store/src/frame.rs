@@ -1,35 +1,39 @@
-//! Frames and heads of append-only files, byte by byte: what log and archive share.
-//! Promise: a frame is valid only with its checksum, which is seeded with the file's salt, so that no
-//! payload can imitate one; every frame and every head names the version of its format.
-//! Not here: what a frame says (`wal`, `archive`).
+//! The binary format of frames and file headers, shared by the write-ahead log and the archive.
 //!
-//! All numbers little-endian. A frame is padded with zeros to 8 bytes:
-//! `crc32c u32 | length u32 | version u8 | kind u8 | magic u16 | group u32 | batch u64 | body`.
-//! The checksum covers everything behind itself up to `length`. A file's head is
-//! `magic 8 | version u8 | length u24 | salt u32 | number u64 | crc32c u32 | 4 zeros`, where the length is that with which the
-//! file is made, in units of 256 bytes, and 0 where it grows.
+//! Every frame has a checksum that is seeded with the file's random salt, so payload bytes cannot
+//! be mistaken for a frame. Every frame and file header carries a format version. `wal` and
+//! `archive` define the frame bodies.
+//!
+//! All numbers are little-endian. A frame is `crc32c u32 | length u32 | version u8 | kind u8 |
+//! magic u16 | group u32 | batch u64 | body`, padded with zeros to a multiple of 8 bytes. The
+//! checksum covers everything after it, up to `length`.
+//!
+//! A file header is `magic 8 | version u8 | length u24 | salt u32 | number u64 | crc32c u32 | 4
+//! zeros`. Its length field is the preallocated size of the file in units of 256 bytes, or 0 for a
+//! file that grows.
 
 use bytes::{Buf, Bytes};
 
-/// Bytes before a frame's body.
+/// Size of a frame header, in bytes.
 pub const HEAD_BYTES: usize = 24;
-/// Bytes of a file's head.
+/// Size of a file header, in bytes.
 pub const FILE_HEAD_BYTES: usize = 32;
-/// Where a head names the length of its file, and in which unit: rounded down, three bytes hold up to 4 GiB.
+/// Offset of the preallocated size in a file header. The size is rounded down to `LENGTH_UNIT`, so
+/// three bytes can represent up to 4 GiB.
 const LENGTH_AT: usize = 9;
 const LENGTH_UNIT: u64 = 256;
 
-/// One kind of file: its magic numbers and its version.
+/// The magic numbers and format version of one kind of file.
 pub struct Form {
-    /// The version written, and the newest one read.
+    /// The format version that is written, which is also the newest that can be read.
     pub version: u8,
-    /// Begins a file.
+    /// The magic bytes at the start of the file.
     pub file_magic: [u8; 8],
-    /// Stands in every frame.
+    /// The magic number in every frame header.
     pub frame_magic: u16,
 }
 
-/// What a frame says about itself.
+/// The header fields that identify a frame's kind, group and batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHead {
     pub kind: u8,
@@ -37,41 +41,41 @@ pub struct FrameHead {
     pub batch: u64,
 }
 
-/// A frame read back, its body not yet understood.
+/// A frame with a verified checksum whose body has not been decoded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawFrame {
     pub head: FrameHead,
     pub body: Bytes,
-    /// Bytes to the next frame.
+    /// The size of the frame including padding, which is the distance to the next frame.
     pub bytes: usize,
 }
 
-/// Why bytes are no frame.
+/// The reason why bytes could not be parsed as a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoFrame {
-    /// They fit no checksum.
+    /// The magic number, length or checksum is wrong.
     Invalid,
-    /// A valid frame of a later version.
+    /// The frame is valid but has this newer format version.
     Newer(u8),
 }
 
-/// What the head of a file says.
+/// The result of parsing a file header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileHead {
-    /// It is the head of the file asked for.
+    /// The header is valid and has the expected file number.
     Valid {
-        /// Seeds the checksums of the file's frames.
+        /// The seed for the checksums of the file's frames.
         salt: u32,
     },
-    /// Written by a later version.
+    /// The file has this newer format version.
     Newer(u8),
-    /// No head, or another file's.
+    /// The header is damaged or belongs to a different file.
     Invalid,
 }
 
 impl Form {
-    /// Completes the frame that begins at `start` and whose body has been written behind
-    /// [`HEAD_BYTES`] of room.
+    /// Fills in the header, checksum and padding of the frame at `start`. The caller must have
+    /// reserved [`FRAME_HEADER_BYTES`] bytes there and written the body after them.
     pub fn seal(&self, salt: u32, out: &mut Vec<u8>, start: usize, head: FrameHead) {
         let length = out.len() - start;
         let frame = &mut out[start..];
@@ -86,7 +90,7 @@ impl Form {
         out.resize(start + padded(length), 0);
     }
 
-    /// Reads the frame at `offset`.
+    /// Parses and validates the frame at `offset`.
     pub fn parse(&self, salt: u32, bytes: &Bytes, offset: usize) -> Result<RawFrame, NoFrame> {
         let mut head = bytes
             .get(offset..)
@@ -112,12 +116,13 @@ impl Form {
         })
     }
 
-    /// The head of file `number`, which grows.
+    /// Returns the header for file `number`, which is not preallocated.
     pub fn file_head(&self, salt: u32, number: u64) -> Bytes {
         self.head_of_made(salt, number, 0)
     }
 
-    /// The head of file `number`, which is made with so many bytes before anything is written behind its head.
+    /// Returns the header for file `number`, which is preallocated to `bytes` bytes before any
+    /// frame is written.
     pub fn head_of_made(&self, salt: u32, number: u64, bytes: u64) -> Bytes {
         let [low, middle, high, ..] = (bytes / LENGTH_UNIT).to_le_bytes();
         let mut head = Vec::with_capacity(FILE_HEAD_BYTES);
@@ -131,7 +136,7 @@ impl Form {
         head.into()
     }
 
-    /// Reads the head of file `number`.
+    /// Parses and validates the header of file `number`.
     pub fn read_file_head(&self, content: &[u8], number: u64) -> FileHead {
         let Some(mut head) = content.get(..FILE_HEAD_BYTES) else {
             return FileHead::Invalid;
@@ -150,7 +155,8 @@ impl Form {
     }
 }
 
-/// The least that a file has whose valid head this is: a shorter one has lost its end.
+/// Returns the preallocated size recorded in a valid file header. A shorter file has been
+/// truncated.
 pub fn made_bytes(head: &[u8]) -> u64 {
     let length = head.get(LENGTH_AT..).and_then(<[u8]>::first_chunk::<3>);
     length.map_or(0, |[low, middle, high]| {
@@ -158,7 +164,7 @@ pub fn made_bytes(head: &[u8]) -> u64 {
     })
 }
 
-/// Bytes that a frame of `length` takes in the file.
+/// Returns the size on disk of a frame of `length` bytes, including padding.
 pub fn padded(length: usize) -> usize {
     length.next_multiple_of(8)
 }

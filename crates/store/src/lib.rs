@@ -1,7 +1,21 @@
-//! What a node keeps on disk: log and votes of all its Raft groups, snapshots, closed conversations,
-//! its identity.
-//! Promise: what was reported durable is there after a crash, or the damage is named and refused.
-//! Not here: consensus (`raft`), meaning of payloads (`wire`, `domain`).
+//! A node's persistent storage: the logs and votes of all its Raft groups, their snapshots, closed
+//! conversations and the node's identity.
+//!
+//! Data that was reported as durable survives a crash. If it is damaged later, the damage is
+//! reported with its location and the data is never served.
+//!
+//! A node first opens its `DataDir`, which locks the directory and verifies the node's identity. It
+//! then opens the stores inside it:
+//!
+//! - `Wal` is one write-ahead log shared by all Raft groups, so that a single sync commits writes
+//!   from all of them. Each group uses it through a `GroupLog`.
+//! - `Journal` keeps log segments that no group needs anymore, for auditing.
+//! - `SnapshotStore` holds the current snapshot of each group, which allows its log to be
+//!   compacted.
+//! - `archive` stores closed conversations and indexes them for search and reports.
+//!
+//! All payloads are opaque here. Consensus is in the `raft` crate, and payloads are defined in
+//! `codec` and `acd`.
 
 pub mod archive;
 mod data_dir;
@@ -21,7 +35,7 @@ pub use wal::{
     journal_dir, read_journal,
 };
 
-/// A Raft group of the cluster; numbers are allotted once and never used again.
+/// The ID of a Raft group in the cluster. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);
 
@@ -31,7 +45,7 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// Whether a disk refused something for lack of room.
+/// Returns true if `error` means that the disk is full or a quota is exceeded.
 fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

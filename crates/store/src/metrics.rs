@@ -1,43 +1,45 @@
-//! What the store counts of itself.
-//! Promise: one log of a node, one set of numbers.
-//! Not here: the page on which they stand (`node::metrics`).
+//! Metrics of the write-ahead log and the audit journal.
+//!
+//! A node has one log and therefore one set of these metrics. The `server` crate exports them.
 
 use runtime::measure::{DISK_BOUNDS_US, Histogram, Kind, Series};
 
-/// How long a batch of the log took to become durable.
+/// Latency of writing and syncing one batch of the write-ahead log.
 pub const FSYNC_SECONDS: Series = Series {
     name: "antiphon_store_fsync_seconds",
     kind: Kind::Histogram,
-    help: "Time to write and sync one batch of the write-ahead log, which serves all groups of the node.",
+    help: "Time to write and sync one batch of the write-ahead log, which all Raft groups on the node share.",
     labels: &[],
 };
-/// Segments of the log.
+/// Number of write-ahead log segments on disk.
 pub const LOG_SEGMENTS: Series = Series {
     name: "antiphon_store_log_segments",
     kind: Kind::Gauge,
-    help: "Segments of the write-ahead log on disk.",
+    help: "Number of write-ahead log segments on disk.",
     labels: &[],
 };
 
-/// Segments of the audit journal.
+/// Number of segments in the audit journal.
 pub const JOURNAL_SEGMENTS: Series = Series {
     name: "antiphon_store_journal_segments",
     kind: Kind::Gauge,
-    help: "Segments of the audit journal: left by the log and kept for a while.",
+    help: "Number of segments in the audit journal, which retains segments that the write-ahead log no \
+     longer needs.",
     labels: &[],
 };
-/// Bytes of the audit journal.
+/// Size of the audit journal, in bytes.
 pub const JOURNAL_BYTES: Series = Series {
     name: "antiphon_store_journal_bytes",
     kind: Kind::Gauge,
-    help: "Bytes of the audit journal, which gives way before anything else when the disk runs short of room.",
+    help: "Size of the audit journal in bytes. The journal is the first data to be deleted when disk \
+     space runs low.",
     labels: &[],
 };
 
-/// The numbers of one log.
+/// The metrics recorded by one write-ahead log.
 #[derive(Debug)]
 pub struct Metrics {
-    /// [`FSYNC_SECONDS`].
+    /// The histogram for [`FSYNC_SECONDS`].
     pub fsync: Histogram,
 }
 

@@ -1,10 +1,13 @@
-//! Snapshots of groups: one file each, in chunks with checksums.
-//! Promise: a snapshot is there completely or not at all; a damaged chunk is an error, never data; the
-//! one finished last is current and older ones are removed after it is durable.
-//! Not here: what chunks mean, when to take a snapshot (`raft`).
+//! Raft snapshot storage: one file per snapshot, divided into checksummed chunks.
 //!
-//! A file is a head, the meta part, chunks and a foot. A part is `length u32 | crc32c u32 | bytes`, its
-//! checksum seeded with its number so that parts cannot change places. All numbers little-endian.
+//! A snapshot becomes visible atomically, and a damaged chunk results in an error, never in bad
+//! data. The most recently finished snapshot of a group is its current one, and older ones are
+//! removed once it is durable. The `raft` crate decides when to take snapshots and what the chunks
+//! contain.
+//!
+//! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
+//! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
+//! sequence number, so reordered parts are detected. All numbers are little-endian.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,67 +22,69 @@ use runtime::{Create, Disk, DiskFile, DiskLane, Env, Open};
 
 use crate::{GroupId, OpenError};
 
-/// Bytes of one chunk: twice what a machine gives, so that framing around it fits.
+/// Maximum size of a chunk in bytes. It is twice what a state machine produces, which leaves space
+/// for framing.
 pub const CHUNK_BYTES_MAX: usize = 2 << 20;
-/// Bytes of the meta part.
+/// Maximum size of a snapshot's metadata, in bytes.
 pub const META_BYTES_MAX: usize = 1 << 20;
-/// Written bytes after which a snapshot is synced in between, so that its last sync does not hold up
-/// the log's.
+/// Number of bytes written between intermediate syncs, so that one large final sync does not delay
+/// the write-ahead log's syncs.
 const SYNC_EVERY_BYTES: u64 = 16 << 20;
 const FORMAT: u8 = 1;
 const HEAD: &[u8; 8] = b"antisnap";
-/// `magic 8 | version u8 | 3 zeros | group u32`.
+/// Size of the file header: `magic 8 | version u8 | 3 zeros | group u32`.
 const HEAD_BYTES: u64 = 16;
 const PART_HEAD_BYTES: u64 = 8;
-/// `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
+/// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
 const FOOT_BYTES: u64 = 56;
 const UNFINISHED: &str = ".new";
 
-/// Why a snapshot could not be written or read.
+/// An error from writing or reading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The disk failed.
-    #[error("a snapshot failed: {0}")]
+    /// A disk operation failed.
+    #[error("snapshot I/O failed: {0}")]
     Io(#[from] io::Error),
-    /// The file does not fit its checksums.
+    /// The snapshot file failed validation.
     #[error(
-        "the snapshot {} is damaged at byte {offset}: {what}. A node that runs goes on and writes another one; a \
-         node that does not start has lost what its log does not hold any more. {}. {}",
+        "the snapshot {} is damaged at byte {offset}: {what}. A running node recovers by writing \
+         a new snapshot. A node that cannot start has lost the entries that were compacted from \
+         its log. {}. {}",
         file.display(),
         OpenError::INSTEAD,
         OpenError::BY_ITSELF
     )]
     Damaged {
-        /// The file.
+        /// The path of the snapshot file.
         file: PathBuf,
-        /// Where, in bytes.
+        /// The byte offset of the damage.
         offset: u64,
-        /// What does not fit.
+        /// A description of the damage.
         what: &'static str,
     },
-    /// Written by a later version.
+    /// The snapshot was written in a newer format version.
     #[error(
-        "the snapshot {} is written in version {found} of the format, and this program knows version {FORMAT}: \
-         start the version of antiphon that wrote it, or a later one",
+        "the snapshot {} uses format version {found}, but this binary supports only up to \
+         version {FORMAT}: run the version of antiphon that wrote it, or a later one",
         file.display()
     )]
     NewerFormat {
-        /// The file.
+        /// The path of the snapshot file.
         file: PathBuf,
-        /// The version found.
+        /// The format version of the file.
         found: u8,
     },
-    /// A chunk or the meta part is larger than allowed: a defect of the caller.
-    #[error("a part of {bytes} bytes is larger than {bytes_max}")]
+    /// A chunk or the metadata exceeds its size limit. This is a bug in the caller.
+    #[error("a snapshot part of {bytes} bytes exceeds the limit of {bytes_max} bytes")]
     TooLarge {
-        /// Its size.
+        /// The size of the part, in bytes.
         bytes: usize,
-        /// The bound.
+        /// The size limit, in bytes.
         bytes_max: usize,
     },
 }
 
-/// The snapshots of a node. Cheap to clone.
+/// Stores the snapshots of all Raft groups on a node. Cheap to clone.
 #[derive(Clone)]
 pub struct SnapshotStore {
     inner: Arc<Inner>,
@@ -88,18 +93,21 @@ pub struct SnapshotStore {
 struct Inner {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Grows with every snapshot begun and finished; the highest of a group is current.
+    /// The next sequence number, taken whenever a snapshot is started or finished. A group's
+    /// highest-numbered snapshot is its current one.
     next: AtomicU64,
-    /// Files with a living writer.
+    /// Names of the temporary files that have an active writer.
     writing: Mutex<BTreeSet<String>>,
-    /// Held while a snapshot becomes the current one.
+    /// Held while a snapshot is being made current.
     ending: tokio::sync::Mutex<()>,
-    /// Number and meta part of the newest snapshot of each group that was written or read here.
+    /// The sequence number and metadata of the newest snapshot of each group that this process has
+    /// written or read.
     newest: Mutex<BTreeMap<GroupId, (u64, Bytes)>>,
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots in `dir`, made if missing, and removes unfinished ones.
+    /// Opens the snapshot store in `dir`, creating the directory if needed, and removes unfinished
+    /// snapshots.
     pub async fn open(env: &Env, dir: &Path) -> Result<Self, SnapshotError> {
         env.disk.create_dir_all(dir).await?;
         let newest = env
@@ -119,14 +127,14 @@ impl SnapshotStore {
             newest: Mutex::default(),
         };
         inner.remove_unfinished().await?;
-        // A killed process may have renamed a snapshot without syncing that.
+        // A killed process may have renamed a snapshot without syncing the directory.
         env.disk.sync_dir(dir).await?;
         Ok(Self {
             inner: Arc::new(inner),
         })
     }
 
-    /// The snapshots in `dir` as they stand, to be read alone: nothing is made, removed or synced.
+    /// Opens the snapshots in `dir` for reading only. Nothing is created, removed or synced.
     pub fn as_they_stand(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         let inner = Inner {
             disk,
@@ -141,7 +149,8 @@ impl SnapshotStore {
         }
     }
 
-    /// Begins a snapshot, taken here or received. `meta` is opaque.
+    /// Starts writing a snapshot of `group`, either taken locally or received from the leader.
+    /// `meta` is opaque metadata.
     pub async fn begin(
         &self,
         group: GroupId,
@@ -184,10 +193,10 @@ impl SnapshotStore {
         Ok(writer)
     }
 
-    /// Groups that have a finished snapshot, in order.
+    /// Returns the groups that have a finished snapshot. A missing directory counts as empty.
     ///
     /// # Errors
-    /// When the disk refuses; a folder that is not there holds none.
+    /// Fails if the directory cannot be listed.
     pub async fn groups(&self) -> Result<BTreeSet<GroupId>, SnapshotError> {
         let names = match self.inner.disk.list(&self.inner.dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -197,19 +206,19 @@ impl SnapshotStore {
         Ok(found.map(|(group, _)| group).collect())
     }
 
-    /// Removes what is there of a group that nobody reads again.
+    /// Removes all snapshots of a group that is no longer needed.
     ///
     /// # Errors
-    /// When the disk refuses; what is left then goes the next time.
+    /// Fails if a disk operation fails. The next call removes the remaining files.
     pub async fn forget(&self, group: GroupId) -> io::Result<()> {
         let _ending = self.inner.ending.lock().await;
         self.inner.remove_older(group, u64::MAX).await
     }
 
-    /// Reads the current snapshot of every group whole.
+    /// Verifies the current snapshot of every group by reading it completely.
     ///
     /// # Errors
-    /// With the first that is damaged, or when the disk refuses.
+    /// Fails at the first damaged snapshot or disk error.
     pub async fn check(&self) -> Result<(), SnapshotError> {
         for group in self.groups().await? {
             if let Some(current) = self.current(group).await? {
@@ -220,7 +229,8 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// The newest finished snapshot of a group; its chunks are not checked before they are read.
+    /// Returns the newest finished snapshot of `group`, if any. Its chunks are verified only when
+    /// they are read.
     pub async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
         self.inner.current(group).await
     }
@@ -243,7 +253,7 @@ impl Inner {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Remembers what the snapshot of a group says that is current, for when the disk does not give it.
+    /// Caches the metadata of a group's current snapshot, for use when the file cannot be read.
     fn note(&self, group: GroupId, number: u64, meta: &Bytes) {
         let mut newest = self.newest.lock();
         let known = newest.entry(group).or_default();
@@ -252,12 +262,13 @@ impl Inner {
         }
     }
 
-    /// Removes what writers left behind that were dropped or died with the process.
+    /// Removes temporary files left by writers that were dropped or were interrupted by a crash.
     async fn remove_unfinished(&self) -> io::Result<()> {
         for name in self.disk.list(&self.dir).await? {
             if name.ends_with(UNFINISHED) && !self.writing.lock().contains(&name) {
                 match self.disk.remove(&self.dir.join(name)).await {
-                    // Since it was listed it was finished, or removed for another one that begins.
+                    // Since the directory was listed, the file was either finished or removed by a
+                    // concurrent `begin`.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     removed => removed?,
                 }
@@ -275,7 +286,7 @@ impl Inner {
         self.disk.sync_dir(&self.dir).await
     }
 
-    /// Opens a finished file and checks head, meta part and foot.
+    /// Opens a finished snapshot file and validates its header, metadata and footer.
     async fn read_frame(&self, group: GroupId, number: u64) -> Result<Snapshot, SnapshotError> {
         let path = self.dir.join(name_of(group, number));
         let file = self
@@ -296,10 +307,10 @@ impl Inner {
         let len = file.len().await?;
         let foot_at = len
             .checked_sub(FOOT_BYTES)
-            .ok_or_else(|| damaged(0, "it is too short"))?;
+            .ok_or_else(|| damaged(0, "the file is too short"))?;
         let mut head = file.read_at(0, HEAD_BYTES as usize).await?;
         if head.len() < HEAD_BYTES as usize || !head.starts_with(HEAD) {
-            return Err(damaged(0, "its head is unreadable"));
+            return Err(damaged(0, "the header is unreadable"));
         }
         head.advance(HEAD.len());
         let found = head.get_u8();
@@ -311,7 +322,7 @@ impl Inner {
         }
         head.advance(3);
         if head.get_u32_le() != group.0 {
-            return Err(damaged(0, "it belongs to another group"));
+            return Err(damaged(0, "the file belongs to a different group"));
         }
         let mut foot = file.read_at(foot_at, FOOT_BYTES as usize).await?;
         let crc = crc32c::crc32c(&foot[..48]);
@@ -319,7 +330,7 @@ impl Inner {
         let mut digest = [0; 32];
         foot.copy_to_slice(&mut digest);
         if foot.get_u32_le() != crc {
-            return Err(damaged(foot_at, "its foot is unreadable"));
+            return Err(damaged(foot_at, "the footer is unreadable"));
         }
         let body = Contents {
             file,
@@ -338,7 +349,7 @@ impl Inner {
     }
 }
 
-/// Tells that a file has a writer.
+/// Marks a temporary file as having an active writer until this guard is dropped.
 struct Living {
     inner: Arc<Inner>,
     name: String,
@@ -350,7 +361,8 @@ impl Drop for Living {
     }
 }
 
-/// A snapshot being written. Dropped unfinished, its file is removed when the next one begins.
+/// A snapshot that is being written. If it is dropped unfinished, its file is removed when the next
+/// snapshot starts.
 pub struct SnapshotWriter {
     living: Living,
     group: GroupId,
@@ -364,19 +376,22 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Adds a chunk of at most [`CHUNK_BYTES_MAX`].
+    /// Appends a chunk of at most [`CHUNK_BYTES_MAX`] bytes.
     pub async fn write(&mut self, chunk: Bytes) -> Result<(), SnapshotError> {
         self.content_bytes += chunk.len() as u64;
         self.put(chunk, CHUNK_BYTES_MAX).await
     }
 
-    /// Makes the snapshot durable and current, and removes older ones of the group.
+    /// Makes the snapshot durable and current, and removes the group's older snapshots.
     pub async fn finish(self) -> Result<Snapshot, SnapshotError> {
         self.end(None::<fn(&Bytes) -> bool>).await
     }
 
-    /// The same, unless the current one has come about meanwhile and holds more, as its meta part tells: then that one stays
-    /// and is returned.
+    /// Finishes the snapshot like `finish`, unless a more advanced one has become current in the
+    /// meantime.
+    ///
+    /// `is_ahead` is called with the current snapshot's metadata. If it returns true, that snapshot
+    /// is kept and returned instead.
     pub async fn finish_unless(
         self,
         holds_more: impl Fn(&Bytes) -> bool + Send,
@@ -406,8 +421,10 @@ impl SnapshotWriter {
         let _ending = inner.ending.lock().await;
         if let Some(holds_more) = holds_more {
             let current = match inner.current(self.group).await {
-                // The disk may give it later, and the log may be purged up to it. One that is known to hold no more may go: if the
-                // disk never gives it again, no other one could ever be finished.
+                // The read error may be transient, and the log may already be purged up to that
+                // snapshot. Replace it only if its cached metadata shows that it is not ahead.
+                // Without that exception, a permanently unreadable snapshot would block all new
+                // ones.
                 Err(SnapshotError::Io(error)) => {
                     let known = inner.newest.lock().get(&self.group).cloned();
                     if known.is_none_or(|(_, meta)| holds_more(&meta)) {
@@ -415,7 +432,7 @@ impl SnapshotWriter {
                     }
                     None
                 }
-                // One that is damaged holds nothing.
+                // A damaged snapshot is treated as absent.
                 current => current.ok().flatten(),
             };
             if let Some(current) = current.filter(|current| holds_more(current.meta())) {
@@ -431,7 +448,8 @@ impl SnapshotWriter {
         inner.disk.sync_dir(&inner.dir).await?;
         inner.note(self.group, number, &self.meta);
         inner.remove_older(self.group, number).await?;
-        // Nothing is read for that: a disk that fails to read has the snapshot all the same.
+        // Build the result without reading the file, so that finishing succeeds even when disk
+        // reads fail.
         let contents = Contents {
             file: self.file.clone(),
             path,
@@ -470,7 +488,8 @@ impl SnapshotWriter {
     }
 }
 
-/// A finished snapshot. Readable as long as this value lives, also when a newer one replaces it.
+/// A finished snapshot. It stays readable for as long as this value exists, even after a newer
+/// snapshot replaces it.
 #[derive(Clone)]
 pub struct Snapshot {
     contents: Arc<Contents>,
@@ -481,27 +500,27 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// What `begin` was given.
+    /// Returns the metadata that was passed to `begin`.
     pub fn meta(&self) -> &Bytes {
         &self.meta
     }
 
-    /// Bytes of all chunks together.
+    /// Returns the total size of all chunks, in bytes.
     pub fn content_bytes(&self) -> u64 {
         self.content_bytes
     }
 
-    /// Number of chunks.
+    /// Returns the number of chunks.
     pub fn chunks(&self) -> u64 {
         self.chunks
     }
 
-    /// blake3 over the length of meta (u64), meta and all chunks.
+    /// Returns the BLAKE3 hash of the metadata length (`u64`), the metadata and all chunks.
     pub fn digest(&self) -> [u8; 32] {
         self.digest
     }
 
-    /// Reads from the first chunk.
+    /// Returns a reader positioned at the first chunk.
     pub fn reader(&self) -> SnapshotReader {
         let mut hasher = blake3::Hasher::new();
         hasher
@@ -517,7 +536,7 @@ impl Snapshot {
     }
 }
 
-/// Reads chunks in order, each checked.
+/// Reads the chunks of a snapshot in order and verifies each checksum.
 pub struct SnapshotReader {
     snapshot: Snapshot,
     offset: u64,
@@ -526,7 +545,8 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// The next chunk; `None` after the last one, once the digest over all has been found to fit.
+    /// Returns the next chunk. After the last chunk, verifies the digest of the whole snapshot and
+    /// returns `None`.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
         let contents = &self.snapshot.contents;
         if self.read == self.snapshot.chunks {
@@ -534,7 +554,7 @@ impl SnapshotReader {
                 && *self.hasher.finalize().as_bytes() == self.snapshot.digest;
             return match fits {
                 true => Ok(None),
-                false => Err(contents.damaged(self.offset, "its chunks do not fit its digest")),
+                false => Err(contents.damaged(self.offset, "the chunks do not match the digest")),
             };
         }
         let chunk = contents.part(self.offset, self.read as u32 + 1).await?;
@@ -564,7 +584,7 @@ impl Contents {
         }
         let part = self.file.read_at(start, len as usize).await?;
         if part.len() < len as usize || crc32c::crc32c_append(number, &part) != crc {
-            return Err(self.damaged(offset, "a part does not fit its checksum"));
+            return Err(self.damaged(offset, "checksum mismatch"));
         }
         Ok(part)
     }

@@ -1,4 +1,4 @@
-//! Claims about snapshots.
+//! Tests of the snapshot store.
 
 use super::*;
 use runtime::memory::{self, MemoryDisk, Unsynced};
@@ -33,7 +33,7 @@ async fn read(snapshot: &Snapshot) -> Result<Vec<Bytes>, SnapshotError> {
 }
 
 #[tokio::test]
-async fn a_finished_snapshot_is_read_back_after_a_crash() {
+async fn finished_snapshot_survives_a_crash() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let taken = written(&store, "at 7", &["one", "", "three"]).await;
@@ -48,7 +48,7 @@ async fn a_finished_snapshot_is_read_back_after_a_crash() {
 }
 
 #[tokio::test]
-async fn an_unfinished_snapshot_is_not_current_and_its_file_goes() {
+async fn unfinished_snapshot_is_not_current_and_is_cleaned_up() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::new()).await.unwrap();
@@ -62,7 +62,7 @@ async fn an_unfinished_snapshot_is_not_current_and_its_file_goes() {
 }
 
 #[tokio::test]
-async fn snapshots_that_begin_together_do_not_fail_over_what_both_clear_away() {
+async fn concurrent_begins_do_not_conflict_during_cleanup() {
     let parent = tempfile::tempdir().unwrap();
     let env = Env {
         disk: Arc::new(runtime::real::RealDisk::start().unwrap()),
@@ -70,14 +70,14 @@ async fn snapshots_that_begin_together_do_not_fail_over_what_both_clear_away() {
     };
     let store = SnapshotStore::open(&env, parent.path()).await.unwrap();
     let begin = |group| store.begin(GroupId(group), Bytes::new());
-    // Each round leaves its files to the next one.
+    // Each iteration leaves unfinished files for the next one to clean up.
     for _ in 0..10 {
         tokio::try_join!(begin(1), begin(2)).unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_replaces_the_older_which_its_readers_keep() {
+async fn replaced_snapshot_stays_readable_through_open_handles() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let old = written(&store, "old", &["a"]).await;
@@ -88,7 +88,7 @@ async fn a_newer_snapshot_replaces_the_older_which_its_readers_keep() {
 }
 
 #[tokio::test]
-async fn a_forgotten_group_has_no_file_left_and_others_keep_theirs() {
+async fn removing_a_group_deletes_only_its_snapshots() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     written(&store, "gone", &["a"]).await;
@@ -101,7 +101,7 @@ async fn a_forgotten_group_has_no_file_left_and_others_keep_theirs() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_holds_less_than_the_current_one_does_not_replace_it() {
+async fn stale_snapshot_does_not_replace_the_current_one() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("1")).await.unwrap();
@@ -114,13 +114,13 @@ async fn a_snapshot_that_holds_less_than_the_current_one_does_not_replace_it() {
 }
 
 #[tokio::test]
-async fn every_flipped_bit_is_found() {
+async fn every_flipped_bit_is_detected() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     written(&store, "meta", &["first chunk", "second chunk"]).await;
     let path = disk.paths().remove(0);
     let bytes = disk.content(&path).unwrap().len() as u64;
-    // Three bytes behind the version and the four that pad the foot carry nothing.
+    // The three bytes after the version and the four bytes of footer padding are unused.
     let silent = |at: u64| (9..12).contains(&at) || at >= bytes - 4;
     for at in (0..bytes).filter(|at| !silent(*at)) {
         disk.damage(&path, at, &[0x10]);
@@ -131,7 +131,7 @@ async fn every_flipped_bit_is_found() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_finished_on_a_disk_that_fails_to_read_and_read_when_it_does() {
+async fn snapshot_can_be_finished_while_disk_reads_fail() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::from("meta")).await.unwrap();
@@ -154,7 +154,7 @@ async fn a_snapshot_is_finished_on_a_disk_that_fails_to_read_and_read_when_it_do
 }
 
 #[tokio::test]
-async fn a_snapshot_that_cannot_be_read_now_is_not_replaced_by_one_that_may_hold_less() {
+async fn unreadable_snapshot_is_not_replaced_by_a_stale_one() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("at 5")).await.unwrap();
@@ -168,7 +168,7 @@ async fn a_snapshot_that_cannot_be_read_now_is_not_replaced_by_one_that_may_hold
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_never_read_again_gives_way_to_one_that_holds_as_much() {
+async fn unreadable_snapshot_is_replaced_by_a_newer_one() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     written(&store, "at 5", &["five"]).await;
@@ -183,7 +183,7 @@ async fn a_snapshot_that_is_never_read_again_gives_way_to_one_that_holds_as_much
 }
 
 #[tokio::test]
-async fn a_full_disk_fails_the_new_snapshot_and_keeps_the_old() {
+async fn full_disk_fails_the_new_snapshot_and_keeps_the_old_one() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&on(&disk), dir()).await.unwrap();
     written(&store, "old", &["a"]).await;

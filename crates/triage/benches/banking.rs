@@ -1,14 +1,17 @@
-//! How well questions to a bank find their team: accuracy, what a threshold costs, calibration, time.
-//! Promise: each question is asked of a model that never saw it; the accuracy of all five fifths is shown.
-//! Not here: rules; a threshold for one tenant's phrases, which `Assessment` tells of those.
+//! Benchmarks intent classification on banking questions: accuracy, coverage at each confidence
+//! threshold, calibration and speed.
 //!
-//! `cargo bench -p triage -- FILE` with `banking77.csv` of PolyAI-LDN/task-specific-datasets (CC BY 4.0). Without a file it
-//! takes the slice that the tests have, a tenth of it.
+//! Every question is classified by a model that was not trained on it, and accuracy is reported for
+//! all five folds. To choose a threshold for a tenant's own phrases, use `Evaluation` instead.
+//!
+//! Run `cargo bench -p classifier -- FILE` with `banking77.csv` from
+//! PolyAI-LDN/task-specific-datasets (CC BY 4.0). Without a file, the benchmark uses the 10% sample
+//! from the tests.
 
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "a benchmark of one thread needs no runtime to tell the time"
+    reason = "a single-threaded benchmark can read the system clock directly"
 )]
 
 use std::collections::BTreeMap;
@@ -25,8 +28,8 @@ fn main() {
         .find(|argument| !argument.starts_with('-'));
     let questions = match &file {
         Some(path) => {
-            let table = std::fs::read_to_string(path).expect("the file can be read");
-            labelled(&table).expect("each row has a question and its intent")
+            let table = std::fs::read_to_string(path).expect("the file is readable");
+            labelled(&table).expect("every row has a question and an intent")
         }
         None => pairs(SLICE),
     };
@@ -47,23 +50,23 @@ fn teams_of(phrases: &[(&str, &str)]) -> usize {
 
 fn quality(phrases: &[(&str, &str)]) {
     let held_out = |fifth| {
-        Assessment::held_out(phrases.iter().copied(), fifth).expect("phrases within bounds")
+        Assessment::held_out(phrases.iter().copied(), fifth).expect("the phrases are valid")
     };
     let first = held_out(0);
-    println!("\nteam        right       of");
+    println!("\nteam     accuracy    total");
     for (team, share) in first.intents() {
         println!("{team:<10} {} {:>8}", percent(share.permille()), share.of);
     }
     let all = first.confident(0..=1_000);
     println!("{:<10} {} {:>8}", "all", percent(all.permille()), all.of);
-    print!("each fifth");
+    print!("each fold ");
     for fifth in 0..5 {
         print!(
             " {}",
             percent(held_out(fifth).confident(0..=1_000).permille())
         );
     }
-    println!("\n\nthreshold   right  answered");
+    println!("\n\nthreshold accuracy coverage");
     for threshold in [0, 500, 600, 700, 800, 900, 950, 990] {
         let share = first.confident(threshold..=1_000);
         let answered = percent(share.of * 1_000 / all.of);
@@ -73,7 +76,7 @@ fn quality(phrases: &[(&str, &str)]) {
             percent(share.permille())
         );
     }
-    println!("\nsays        right       of");
+    println!("\nconfidence accuracy  total");
     let mut off = 0;
     for low in (0..1_000).step_by(100) {
         let high = if low == 900 { 1_000 } else { low + 99 };
@@ -84,26 +87,26 @@ fn quality(phrases: &[(&str, &str)]) {
             println!("{says} {} {:>8}", percent(share.permille()), share.of);
         }
     }
-    println!("off by {} on average", percent(off / all.of));
+    println!("mean calibration error: {}", percent(off / all.of));
 }
 
 fn speed(phrases: &[(&str, &str)]) {
     let began = Instant::now();
-    let intents = Intents::train(phrases.iter().copied()).expect("phrases within bounds");
+    let intents = Intents::train(phrases.iter().copied()).expect("the phrases are valid");
     println!("\ntrained in {:.2} s", began.elapsed().as_secs_f64());
     let each = |name: &str, ask: &dyn Fn(&str)| {
         let began = Instant::now();
         phrases.iter().for_each(|(_, question)| ask(question));
         let us = began.elapsed().as_secs_f64() * 1e6 / phrases.len() as f64;
-        println!("{name} {us:.1} us a question");
+        println!("{name}: {us:.1} us per question");
     };
-    each("read", &|question| {
+    each("normalize", &|question| {
         std::hint::black_box(Text::read(question));
     });
-    each("read and guessed", &|question| {
+    each("normalize and predict", &|question| {
         std::hint::black_box(intents.guess(&Text::read(question)));
     });
-    // A hundred rules, none of which fits: every keyword and pattern is looked for.
+    // None of the 100 rules matches, so every keyword and pattern is evaluated.
     let rules = Rules::compile((0..100).map(|number| Rule {
         keywords: (0..10).map(|word| format!("word{number}x{word}")).collect(),
         ..Rule::default()
@@ -113,7 +116,7 @@ fn speed(phrases: &[(&str, &str)]) {
         ..Rule::default()
     }));
     for (name, rules) in [("1,000 keywords", rules), ("100 patterns", patterns)] {
-        let rules = rules.expect("good rules");
+        let rules = rules.expect("the rules are valid");
         each(name, &|question| {
             std::hint::black_box(rules.first_fit(&Contact::new(&Text::read(question))));
         });
@@ -124,7 +127,7 @@ fn percent(permille: usize) -> String {
     format!("{:>4}.{} %", permille / 10, permille % 10)
 }
 
-/// Each line's first word and the rest.
+/// Splits each non-comment line into its first word and the remainder.
 fn pairs(text: &str) -> Vec<(String, String)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once(' '));

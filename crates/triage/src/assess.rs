@@ -1,6 +1,7 @@
-//! Assessment: how good a tenant's phrases are, by asking for those that were not learned.
-//! Promise: what is asked was never learned from, not even in another writing.
-//! Not here: learning (`intents`).
+//! Hold-out evaluation of an intent classifier on a tenant's labeled phrases.
+//!
+//! Invariant: no test phrase is in the training set, even in a different spelling that normalizes
+//! to the same text. Training is in `intents`.
 
 use std::ops::RangeInclusive;
 
@@ -8,10 +9,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::intents::{Intents, Phrases, TrainError};
 
-/// Parts that the phrases fall into: one is asked, the others are learned.
+/// Number of folds. One is held out for testing and the rest are used for training.
 const PARTS: usize = 5;
 
-/// The answers to a fifth of the phrases after learning the others.
+/// The predictions for one held-out fold (a fifth of the phrases), made by a model trained on the
+/// other folds.
 #[derive(Debug, Clone)]
 pub struct Assessment {
     names: Vec<String>,
@@ -25,32 +27,34 @@ struct Answer {
     confidence_permille: u16,
 }
 
-/// How many of some answers were right.
+/// The accuracy of a set of predictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Share {
-    /// The right ones.
+    /// The number of correct predictions.
     pub right: usize,
-    /// All of them.
+    /// The total number of predictions.
     pub of: usize,
-    /// The mean of their confidence, in thousandths: near to the share of right ones if it can be trusted.
+    /// The mean confidence in thousandths. For a well-calibrated model it is close to the accuracy.
     pub confidence_permille: u16,
 }
 
 impl Share {
-    /// The share of right ones in thousandths; 0 of none.
+    /// Returns the accuracy in thousandths, or 0 if there are no predictions.
     pub fn permille(self) -> usize {
         (self.right * 1_000).checked_div(self.of).unwrap_or(0)
     }
 }
 
 impl Assessment {
-    /// Learns four fifths of (intent, phrase) pairs and asks for the rest. Which fifth that is, `fifth` says, from 0 to 4.
+    /// Trains on four fifths of the `(intent, phrase)` pairs and predicts the rest. `fold`, from 0
+    /// to 4, selects the held-out fifth.
     pub fn held_out<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
         fifth: usize,
     ) -> Result<Self, TrainError> {
         let mut phrases = Phrases::read(phrases)?;
-        // Neighbours in the alphabet are often one question in two wordings; by hash they are spread.
+        // Alphabetically adjacent phrases are often paraphrases of one question. Sorting by hash
+        // spreads them out.
         let order = |text: &str| xxh3_64(text.as_bytes());
         phrases
             .texts
@@ -79,19 +83,21 @@ impl Assessment {
         })
     }
 
-    /// The answers with a confidence in this range of thousandths: `800..=1000` are those that a rule takes which asks for
-    /// 80 %.
+    /// Returns the accuracy of the predictions whose confidence, in thousandths, is in this range.
+    /// For example, `800..=1000` selects the predictions accepted by a rule that requires 80%
+    /// confidence.
     pub fn confident(&self, permille: RangeInclusive<u16>) -> Share {
         self.share(|answer| permille.contains(&answer.confidence_permille))
     }
 
-    /// For each intent the answers to phrases that mean it.
+    /// Returns each intent with the accuracy on the phrases labeled with it.
     pub fn intents(&self) -> impl Iterator<Item = (&str, Share)> {
         let names = self.names.iter().enumerate();
         names.map(|(intent, name)| (name.as_str(), self.share(|answer| answer.meant == intent)))
     }
 
-    /// For which other intent the phrases of one are taken most often, and how many of them are.
+    /// Returns the intent that phrases of `intent` are most often misclassified as, with the count.
+    /// Returns `None` if there were no such errors.
     pub fn taken_for(&self, intent: &str) -> Option<(&str, usize)> {
         let meant = self.names.iter().position(|name| name == intent)?;
         let mut taken = vec![0_usize; self.names.len()];

@@ -1,20 +1,21 @@
-//! Features: what of a text tells its intent, as numbers of buckets.
-//! Promise: the same on every machine; as many as the text has words and letters.
-//! Not here: what a bucket is worth (`intents`).
+//! Feature extraction for intent classification, using the hashing trick.
+//!
+//! The features of a text are identical on every machine, and their number is linear in its length.
+//! The weights of the hash buckets are learned in `intents`.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::text::{Text, is_spaced, is_unspaced};
 
-/// Buckets that features are hashed into, as a power of two. Ten thousand questions have 25,000 features; four times
-/// and sixteen times the buckets gave the same accuracy.
+/// Base-2 logarithm of the number of hash buckets. 10,000 questions yield about 25,000 features,
+/// and 4 or 16 times as many buckets gave the same accuracy.
 const BUCKET_BITS: u32 = 16;
-/// The number of buckets.
+/// The number of hash buckets.
 pub(crate) const BUCKETS: usize = 1 << BUCKET_BITS;
-/// Letters of a part of a word. Parts find `refunded` by `refund`, and words with a slip.
+/// Length of a character n-gram. N-grams let `refund` match `refunded` and tolerate typos.
 const PART_CHARS: usize = 4;
 
-/// What a hash is of, so that a word and an equal part of one differ.
+/// The feature type, used as the hash seed so that a word and an identical n-gram hash differently.
 #[derive(Clone, Copy)]
 enum Kind {
     Word = 1,
@@ -22,20 +23,20 @@ enum Kind {
     Part,
 }
 
-/// The buckets of a text's features in order, each with how often it comes: words, pairs of words and parts of words. A
-/// character of a language without spaces is a word.
+/// Returns the sorted `(bucket, count)` pairs for the words, word bigrams and character n-grams of
+/// `text`. In scripts written without spaces, each character counts as a word.
 pub(crate) fn count(text: &Text) -> Vec<(u32, f32)> {
     let mut buckets = Vec::new();
     let mut before = 0;
     let mut word = String::new();
-    // A sign at the end ends the last word.
+    // The appended space terminates the last word.
     for letter in text.as_str().chars().chain([' ']) {
         if is_spaced(letter) {
             word.push(letter);
             continue;
         }
         if letter == '\'' && !word.is_empty() {
-            continue; // `can't` is often written `cant`
+            continue; // `can't` is often typed as `cant`.
         }
         if !word.is_empty() {
             before = add_word(&mut buckets, &word, before);
@@ -57,7 +58,7 @@ pub(crate) fn count(text: &Text) -> Vec<(u32, f32)> {
     counted
 }
 
-/// Adds a word and its pair with the one before; returns what the next pair needs.
+/// Adds a word and its bigram with the previous word. Returns the word's hash, for the next bigram.
 fn add_word(buckets: &mut Vec<u32>, word: &str, before: u64) -> u64 {
     let hash = xxh3_64_with_seed(word.as_bytes(), Kind::Word as u64);
     buckets.push(bucket(hash));
@@ -68,7 +69,8 @@ fn add_word(buckets: &mut Vec<u32>, word: &str, before: u64) -> u64 {
     hash
 }
 
-/// Adds the parts of a word, its edges included: `card` has `<car`, `card`, `ard>`.
+/// Adds the character n-grams of a word, including boundary markers. For example, `card` yields
+/// `<car`, `card` and `ard>`.
 fn add_parts(buckets: &mut Vec<u32>, word: &str) {
     let edged = format!("<{word}>");
     let starts: Vec<usize> = edged
@@ -83,6 +85,6 @@ fn add_parts(buckets: &mut Vec<u32>, word: &str) {
 }
 
 fn bucket(hash: u64) -> u32 {
-    // The upper bits, of which there are 16.
+    // Keeps only the top 16 bits, so the cast is lossless.
     (hash >> (u64::BITS - BUCKET_BITS)) as u32
 }

@@ -1,82 +1,88 @@
-//! Intents: what a message is about, learned from a tenant's own labelled phrases.
-//! Promise: the same phrases in any order give the same answers on every machine, bit for bit: one thread, a fixed seed,
-//! and no function of the system's mathematics library. What is said to be 80 % sure is right about 80 % of the time.
-//! Not here: how good it is on given phrases (`assess`), what follows from an intent (`rules`).
+//! Intent classification, trained on a tenant's own labeled phrases.
 //!
-//! Multinomial logistic regression by stochastic gradient descent with the step sizes of AdaGrad (Duchi, Hazan, Singer
-//! 2011), over words, pairs and parts of words weighted by how rare they are.
+//! The model is multinomial logistic regression over TF-IDF-weighted words, bigrams and character
+//! n-grams. It is trained by stochastic gradient descent with AdaGrad step sizes (Duchi, Hazan and
+//! Singer, 2011).
+//!
+//! Training is deterministic: the same phrases in any order give bit-identical predictions on every
+//! machine, because it uses one thread, a fixed seed and no functions from the system math library.
+//! Confidence is calibrated, so predictions with 80% confidence are correct about 80% of the time.
+//! `evaluate` measures accuracy, and `rules` matches on the predicted intent.
 
 use crate::features::{BUCKETS, count};
 use crate::text::Text;
 
-/// Most intents; a model has 256 KiB for each, and as much again while it is learned: 64 MiB at most.
+/// Maximum number of intents. A model takes 256 KiB per intent, and twice that during training, for
+/// at most 64 MiB.
 const INTENTS_MAX: usize = 128;
-/// Most phrases. Each takes up to 8 KiB while learning.
+/// Maximum number of training phrases. Each takes up to 8 KiB during training.
 const PHRASES_MAX: usize = 20_000;
-/// Longest phrase in characters: a sentence or two that tell the intent.
+/// Maximum length of a training phrase, in characters: enough for a sentence or two.
 const PHRASE_CHARS_MAX: usize = 500;
 
-/// Times that all phrases are gone through. Fewer make it less sure than it may be of few phrases.
+/// Number of training epochs. With fewer, a model trained on a small data set is underconfident.
 const ROUNDS: usize = 20;
-/// The first step; AdaGrad shortens it for each weight by what it has moved.
+/// The initial learning rate. AdaGrad reduces it per weight according to the accumulated gradients.
 const STEP: f32 = 0.5;
-/// Of the order in which phrases are gone through.
+/// The seed for shuffling the training examples.
 const SEED: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// What tells intents apart.
+/// A trained intent classifier.
 #[derive(Clone)]
 pub struct Intents {
     names: Vec<String>,
-    /// For each bucket how much it counts: more the rarer it is.
+    /// The inverse document frequency of each bucket. Rarer features have higher values.
     rarity: Vec<f32>,
-    /// For each bucket a weight of each intent.
+    /// One weight per bucket and intent, grouped by bucket.
     weights: Vec<f32>,
 }
 
-/// What a message means most likely.
+/// The most likely intent of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guess<'a> {
-    /// The intent's name.
+    /// The name of the predicted intent.
     pub intent: &'a str,
-    /// How likely it is right, in thousandths.
+    /// The estimated probability that the prediction is correct, in thousandths.
     pub confidence_permille: u16,
 }
 
-/// Phrases that nothing can be learned from. Phrases count from 1.
+/// The reason that a set of training phrases is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TrainError {
-    /// It takes two intents to tell apart.
-    #[error("{intents} intents, write 2 to {INTENTS_MAX}")]
+    /// There are fewer than two intents, or more than the maximum.
+    #[error("found {intents} intents, expected 2 to {INTENTS_MAX}")]
     Intents {
-        /// How many there are.
+        /// The number of distinct intents.
         intents: usize,
     },
-    /// Too many phrases.
+    /// There are more phrases than the maximum.
     #[error("more than {PHRASES_MAX} phrases")]
     TooManyPhrases,
-    /// A phrase without words, or too long.
+    /// A phrase contains no words or is too long.
     #[error(
-        "phrase {phrase} has {chars} characters, write a sentence of at most {PHRASE_CHARS_MAX}"
+        "phrase {phrase} has {chars} characters, expected at least one word and at most \
+         {PHRASE_CHARS_MAX} characters"
     )]
     Phrase {
-        /// Which one.
+        /// The 1-based index of the phrase.
         phrase: usize,
-        /// Its length as it is compared.
+        /// The length of the phrase in characters, after normalization.
         chars: usize,
     },
 }
 
-/// Phrases in the one order that does not depend on how they were given, each with the index of its intent.
+/// Training phrases in a canonical order that is independent of the input order, each with the
+/// index of its intent.
 pub(crate) struct Phrases {
     pub names: Vec<String>,
     pub texts: Vec<(usize, Text)>,
 }
 
-/// A phrase as it is learned from: its intent, and its features with their weights.
+/// A training example: the intent index and the weighted features.
 type Example = (usize, Vec<(u32, f32)>);
 
 impl Phrases {
-    /// Puts (intent, phrase) pairs in order and leaves out repetitions.
+    /// Validates, sorts and deduplicates `(intent, phrase)` pairs.
     pub(crate) fn read<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, TrainError> {
@@ -113,8 +119,10 @@ impl Phrases {
 }
 
 impl Intents {
-    /// Learns from (intent, phrase) pairs. Thirty phrases for each intent are a start, some hundred are good; other things
-    /// that customers write make a good intent of their own. Takes a second for ten thousand phrases.
+    /// Trains a model on `(intent, phrase)` pairs. Takes about one second for 10,000 phrases.
+    ///
+    /// Thirty phrases per intent are enough to start, and a few hundred give good results. It helps
+    /// to add a catch-all intent for unrelated messages.
     pub fn train<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, TrainError> {
@@ -122,10 +130,10 @@ impl Intents {
         Ok(Self::learn(phrases.names, &phrases.texts))
     }
 
-    /// Whether something can be learned from these pairs; takes a fraction of the time of learning.
+    /// Validates training pairs without training, which is much faster.
     ///
     /// # Errors
-    /// As `train`.
+    /// Returns the same errors as `train`.
     pub fn check<'a>(
         phrases: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<(), TrainError> {
@@ -147,7 +155,7 @@ impl Intents {
         }
     }
 
-    /// What a text means most likely; `None` for one without words.
+    /// Predicts the most likely intent of `text`. Returns `None` if the text contains no words.
     pub fn guess(&self, text: &Text) -> Option<Guess<'_>> {
         let (intent, confidence_permille) = self.likeliest(text)?;
         Some(Guess {
@@ -156,12 +164,13 @@ impl Intents {
         })
     }
 
-    /// The names of the intents, in order.
+    /// Returns the intent names in sorted order.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// The index of the likeliest intent, the first of equals, and how likely it is, in thousandths.
+    /// Returns the index of the most likely intent and its probability in thousandths. Ties go to
+    /// the lowest index.
     pub(crate) fn likeliest(&self, text: &Text) -> Option<(usize, u16)> {
         let mut features = count(text);
         if features.is_empty() {
@@ -176,7 +185,7 @@ impl Intents {
                 best = intent;
             }
         }
-        // A share is 0 to 1.
+        // The probability is between 0 and 1, so the cast cannot overflow.
         Some((best, (shares[best] * 1_000.0) as u16))
     }
 }
@@ -189,7 +198,8 @@ impl std::fmt::Debug for Intents {
     }
 }
 
-/// Inverse document frequency, smoothed: 1 for what stands in every phrase.
+/// Computes the smoothed inverse document frequency of each bucket. It is 1 for a feature that
+/// occurs in every phrase.
 fn rarity(examples: &[Example]) -> Vec<f32> {
     let mut phrases_with = vec![0.0_f32; BUCKETS];
     for (bucket, _) in examples.iter().flat_map(|(_, features)| features) {
@@ -200,7 +210,8 @@ fn rarity(examples: &[Example]) -> Vec<f32> {
     phrases_with.into_iter().map(rarity).collect()
 }
 
-/// Turns counts into weights whose squares add up to 1, so that long texts count as much as short ones.
+/// Converts counts to L2-normalized TF-IDF weights, so that long and short texts carry equal
+/// weight.
 fn weigh(features: &mut [(u32, f32)], rarity: &[f32]) {
     let mut squares = 0.0;
     for (bucket, count) in features.iter_mut() {
@@ -213,7 +224,7 @@ fn weigh(features: &mut [(u32, f32)], rarity: &[f32]) {
     }
 }
 
-/// The share of each intent, by the softmax of its score.
+/// Computes the probability of each intent as the softmax of its score.
 fn score(weights: &[f32], features: &[(u32, f32)], shares: &mut [f32]) {
     shares.fill(0.0);
     for (bucket, value) in features {
@@ -233,10 +244,11 @@ fn score(weights: &[f32], features: &[(u32, f32)], shares: &mut [f32]) {
     }
 }
 
-/// Finds the weights under which the examples have their intents.
+/// Fits the weights to the examples by stochastic gradient descent.
 fn descend(examples: &mut [Example], intents: usize) -> Vec<f32> {
     let mut weights = vec![0.0_f32; BUCKETS * intents];
-    // The squares of all that each weight has been moved by; a little at first, so that it divides.
+    // AdaGrad's sum of squared gradients per weight. It starts above zero to avoid division by
+    // zero.
     let mut moved = vec![1e-6_f32; BUCKETS * intents];
     let mut errors = vec![0.0_f32; intents];
     let mut random = SEED;
@@ -260,7 +272,7 @@ fn descend(examples: &mut [Example], intents: usize) -> Vec<f32> {
     weights
 }
 
-/// Fisher and Yates's shuffle with Marsaglia's xorshift.
+/// Shuffles the examples with the Fisher-Yates algorithm and Marsaglia's xorshift generator.
 fn shuffle(examples: &mut [Example], random: &mut u64) {
     for last in (1..examples.len()).rev() {
         *random ^= *random << 13;

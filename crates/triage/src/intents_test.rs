@@ -1,6 +1,7 @@
-//! Tests of intents: real questions to a bank, a few Chinese phrases, and the same answers everywhere.
-//! Promise: the questions are a slice of BANKING77; the figures of the whole are the benchmark's.
-//! Not here: rules that ask for an intent (`rules_test`).
+//! Tests for intent classification: real banking questions, Chinese phrases and determinism.
+//!
+//! The questions are a sample of BANKING77. The benchmark reports results for the full data set.
+//! Rules that match on an intent are tested in `rules_test`.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,13 @@ use crate::{Assessment, Guess, Intents, Text};
 const GROUPS: &str = include_str!("../tests/data/banking77-groups.txt");
 const SLICE: &str = include_str!("../tests/data/banking77-slice.txt");
 
-/// Each line's first word and the rest.
+/// Splits each non-comment line into its first word and the remainder.
 fn pairs(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_once(' '))
 }
 
-/// (team, question) pairs of the slice.
+/// Returns the `(team, question)` pairs of the sample.
 fn questions() -> Vec<(&'static str, &'static str)> {
     let teams: BTreeMap<&str, &str> = pairs(GROUPS).collect();
     pairs(SLICE)
@@ -48,7 +49,7 @@ const CHINESE: [(&str, &str); 18] = [
 ];
 
 #[test]
-fn chinese_questions_find_their_intent_in_either_script() {
+fn classifies_simplified_and_traditional_chinese() {
     let intents = Intents::train(CHINESE).unwrap();
     for (question, intent) in [
         ("請問快遞到哪裡了?", "delivery"),
@@ -62,7 +63,7 @@ fn chinese_questions_find_their_intent_in_either_script() {
 }
 
 #[test]
-fn what_nobody_taught_is_left_to_a_person() {
+fn unrelated_text_has_low_confidence() {
     let intents = Intents::train(CHINESE).unwrap();
     let unsure = intents.guess(&Text::read("今天天气真好")).unwrap();
     assert!(unsure.confidence_permille < 600, "{unsure:?}");
@@ -70,13 +71,13 @@ fn what_nobody_taught_is_left_to_a_person() {
 }
 
 #[test]
-fn questions_to_a_bank_find_their_team_and_confidence_can_be_trusted() {
+fn banking_questions_are_classified_accurately_with_calibrated_confidence() {
     let held_out = Assessment::held_out(questions(), 0).unwrap();
     let all = held_out.confident(0..=1_000);
     assert!(all.of > 150 && all.permille() >= 800, "{all:?}");
     let sure = held_out.confident(800..=1_000);
     assert!(sure.permille() >= 930 && sure.of * 2 > all.of, "{sure:?}");
-    // Nobody is told 80 % where it is 60 %.
+    // The mean confidence must be close to the actual accuracy.
     assert!(
         all.permille()
             .abs_diff(usize::from(all.confidence_permille))
@@ -86,7 +87,7 @@ fn questions_to_a_bank_find_their_team_and_confidence_can_be_trusted() {
 }
 
 #[test]
-fn an_intent_is_shown_with_the_one_that_its_phrases_are_taken_for() {
+fn evaluation_reports_most_confused_intent() {
     let held_out = Assessment::held_out(questions(), 0).unwrap();
     let mut mistakes = 0;
     for (team, share) in held_out.intents() {
@@ -98,12 +99,12 @@ fn an_intent_is_shown_with_the_one_that_its_phrases_are_taken_for() {
             mistakes += wrong;
         }
     }
-    assert!(mistakes > 0, "nobody learns everything of so few");
+    assert!(mistakes > 0, "a training set this small should produce some errors");
     assert_eq!(held_out.taken_for("nothing"), None);
 }
 
 #[test]
-fn the_same_phrases_give_the_same_answers_in_any_order_and_on_every_machine() {
+fn training_is_deterministic_across_input_order_and_machines() {
     let mut phrases = questions();
     let one = Intents::train(phrases.iter().copied()).unwrap();
     phrases.reverse();
@@ -123,12 +124,13 @@ fn the_same_phrases_give_the_same_answers_in_any_order_and_on_every_machine() {
         xxh3_64(answers.join("\n").as_bytes())
     };
     assert_eq!(answers(&one), answers(&other));
-    // Another processor or system must come to this too. It changes with the features and the way of learning alone.
+    // Every CPU and operating system must produce this hash. It changes only if the features or the
+    // training algorithm change.
     assert_eq!(answers(&one), 11_894_351_889_850_463_543);
 }
 
 #[test]
-fn phrases_that_teach_nothing_are_refused() {
+fn invalid_training_phrases_are_rejected() {
     let told = |phrases: &[(&'static str, &'static str)]| {
         Intents::train(phrases.iter().copied())
             .unwrap_err()
@@ -136,11 +138,11 @@ fn phrases_that_teach_nothing_are_refused() {
     };
     assert_eq!(
         told(&[("a", "one"), ("a", "two")]),
-        "1 intents, write 2 to 128"
+        "found 1 intents, expected 2 to 128"
     );
     assert_eq!(
         told(&[("a", "one"), ("b", "?!")]),
-        "phrase 2 has 2 characters, write a sentence of at most 500"
+        "phrase 2 has 2 characters, expected at least one word and at most 500 characters"
     );
 }
 
@@ -148,7 +150,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn no_text_makes_it_panic(
+    fn arbitrary_text_does_not_panic(
         phrases in proptest::collection::vec(("[ab]", any::<String>()), 0..6),
         message in any::<String>(),
     ) {

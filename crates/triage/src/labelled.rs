@@ -1,20 +1,23 @@
-//! Labelled phrases as people keep them: a table of comma-separated values, as spreadsheets and public collections write it.
-//! Promise: every row is read, or the first that cannot be is named; quotes and line breaks within a phrase harm nothing.
-//! Not here: the file, and learning from the phrases (`intents`).
+//! Parser for labeled training phrases in CSV format, as exported by spreadsheets and used by
+//! public data sets.
+//!
+//! Either every row is parsed or the first invalid row is reported. Phrases may contain quotes and
+//! line breaks. The caller reads the file, and `intents` trains on the result.
 
-/// A row that says nothing.
+/// A CSV row is missing its phrase or its intent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("row {row} has no phrase with its intent after it, write phrase,intent")]
+#[error("row {row} is missing a phrase or an intent, expected phrase,intent")]
 pub struct NoLabel {
-    /// Which one, from 1; empty ones do not count.
+    /// The 1-based row number, not counting empty rows.
     pub row: usize,
 }
 
-/// The (intent, phrase) pairs of a table whose last column is the intent and whose last but one is the phrase. A first row
-/// whose intent no other one has names the columns.
+/// Parses CSV text into `(intent, phrase)` pairs. The last column is the intent and the column
+/// before it is the phrase. The first row is treated as a header if no other row has the same
+/// intent.
 ///
 /// # Errors
-/// Names the first row without either.
+/// Returns the number of the first row that is missing a phrase or an intent.
 pub fn labelled(table: &str) -> Result<Vec<(String, String)>, NoLabel> {
     let table = table.strip_prefix('\u{feff}').unwrap_or(table);
     let rows = rows(table).into_iter();
@@ -38,7 +41,8 @@ pub fn labelled(table: &str) -> Result<Vec<(String, String)>, NoLabel> {
     Ok(pairs)
 }
 
-/// The rows of a table. Marks of quotes are left out, those within a phrase too: they tell nothing of what it means.
+/// Splits CSV text into rows of fields. Drops all quotation marks, including those inside a phrase,
+/// because they do not affect its intent.
 fn rows(table: &str) -> Vec<Vec<String>> {
     let (mut rows, mut row, mut field) = (Vec::new(), Vec::new(), String::new());
     let mut is_quoted = false;
@@ -55,7 +59,8 @@ fn rows(table: &str) -> Vec<Vec<String>> {
         }
     }
     if is_quoted {
-        // What a mark without its fellow has swallowed is one row, without an intent.
+        // The text after an unmatched quote becomes one row with no intent, which the caller
+        // reports as an error.
         rows.push(vec![field]);
     }
     rows
@@ -74,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_read_with_commas_and_line_breaks_within_its_phrases() {
+    fn parses_commas_and_line_breaks_inside_quoted_phrases() {
         let table =
             "text,category\r\n\"Hello, where\nis my \"\"card\"\"?\",card\r\n我的卡呢,card\r\n\r\n";
         let read = [
@@ -85,13 +90,13 @@ mod tests {
     }
 
     #[test]
-    fn a_first_row_that_has_an_intent_of_others_is_a_phrase() {
+    fn first_row_is_data_if_its_intent_recurs() {
         let read = [pair("refund", "money back"), pair("refund", "pay it back")];
         assert_eq!(pairs("money back,refund\n7,pay it back,refund"), read);
     }
 
     #[test]
-    fn a_row_without_an_intent_is_named() {
+    fn row_without_intent_is_reported() {
         assert_eq!(
             labelled("money back,refund\n\npay it back"),
             Err(NoLabel { row: 2 })

@@ -1,23 +1,29 @@
-//! Triage: from a customer's first message, channel and history to the rule that fits.
-//! Promise: pure functions of their arguments. The same rules and phrases give the same answers on every machine; no text
-//! makes anything panic, and each answer takes time in proportion to the text.
-//! Not here: what follows from a rule, as a queue or an urgency, and who the customer is (`domain`); when it is asked (`api`).
+//! Classifies a new conversation by its first message, its channel and the customer's history.
+//!
+//! `NormalizedText` prepares a message for matching. `IntentModel` predicts its intent from a
+//! tenant's labeled phrases, and `Evaluation` measures the accuracy of that model. `RuleSet`
+//! combines keywords, patterns, intents and history, and returns the first rule that matches. The
+//! `api` crate calls the classifier, and the routing configuration maps the matching rule to a
+//! queue and a priority.
+//!
+//! All functions are pure. The same rules and phrases give the same results on every machine, no
+//! input causes a panic, and classification takes time linear in the length of the text.
 //!
 //! ```
-//! use triage::{Contact, Intents, Rule, Rules, Text};
-//! let intents = Intents::train([
+//! use triage::{Contact, IntentModel, NormalizedText, Rule, RuleSet};
+//! let intents = IntentModel::train([
 //!     ("delivery", "where is my parcel"),
 //!     ("delivery", "我的快递到哪里了"),
 //!     ("refund", "I want my money back"),
 //!     ("refund", "怎么退款"),
 //! ])?;
-//! let rules = Rules::compile([
+//! let rules = RuleSet::compile([
 //!     Rule { keywords: vec!["lawyer*".into(), "投诉".into()], ..Rule::default() },
 //!     Rule { intents: vec!["refund".into()], confidence_permille: 600, ..Rule::default() },
 //! ])?;
-//! let text = Text::read("請問怎麼退款?");
-//! let contact = Contact { guess: intents.guess(&text), ..Contact::new(&text) };
-//! assert_eq!(rules.first_fit(&contact), Some(1));
+//! let text = NormalizedText::new("請問怎麼退款?");
+//! let contact = Contact { prediction: intents.predict(&text), ..Contact::new(&text) };
+//! assert_eq!(rules.first_match(&contact), Some(1));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

@@ -1,6 +1,7 @@
-//! Regular expressions as they are written, made to fit texts as they are compared.
-//! Promise: linear time in the text, a bounded size; a fault is told with its column in what was written.
-//! Not here: which rule a pattern belongs to (`rules`).
+//! Compiles user-written regular expressions so that they match normalized text.
+//!
+//! Matching takes time linear in the text, and the compiled size is bounded. Errors report a column
+//! in the original pattern. `rules` associates patterns with rules.
 
 use std::ops::Range;
 
@@ -12,20 +13,20 @@ use regex_syntax::hir::translate::Translator;
 
 use crate::text::fold;
 
-/// Most bytes of a compiled pattern. A few classes of all letters need half of it.
+/// Maximum size of a compiled pattern, in bytes. A few Unicode letter classes use about half of it.
 const COMPILED_BYTES_MAX: usize = 256 * 1024;
-/// Most bytes of what a search may remember between texts.
+/// Maximum size of the lazy DFA cache that a pattern keeps between searches, in bytes.
 const CACHE_BYTES_MAX: usize = 256 * 1024;
-/// Longest pattern, in bytes.
+/// Maximum length of a pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1_000;
 
-/// What is wrong with a pattern, and where: a column in characters, from 1.
+/// An error in a pattern, with its 1-based column in characters.
 pub(crate) struct PatternFault {
     pub column: usize,
     pub fault: String,
 }
 
-/// Compiles a pattern for folded texts.
+/// Compiles a pattern for matching against normalized text.
 pub(crate) fn compile(pattern: &str) -> Result<Regex, PatternFault> {
     let fault = |column, fault: String| PatternFault { column, fault };
     if pattern.len() > PATTERN_BYTES_MAX {
@@ -46,18 +47,19 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex, PatternFault> {
         .map_err(|error| match error {
             regex::Error::CompiledTooBig(_) => fault(
                 1,
-                "too big when compiled; repeat less, or name fewer letters than \\w does"
+                "the compiled pattern is too large; use smaller repetition counts or a narrower \
+                 class than \\w"
                     .to_owned(),
             ),
             error => fault(1, error.to_string()),
         })
 }
 
-/// The pattern with its literals folded as texts are. Its signs stay signs and its letters letters: a full-width bracket is
-/// no group.
+/// Normalizes the literals of a pattern in the same way as message text. Literals stay literals: a
+/// full-width parenthesis is escaped and does not become a group.
 fn folded(pattern: &str, ast: &Ast) -> String {
-    // Chinese letters are letters too, so the usual boundary is missing between them and an English word; the one of ASCII is
-    // wrong beside letters such as ü.
+    // Chinese characters count as word characters, so Unicode `\b` finds no boundary between them
+    // and an English word. ASCII `\b` does, but it is wrong next to letters such as ü.
     let boundary = match pattern.chars().any(is_spaced) {
         true => r"\b",
         false => r"(?-u:\b)",
@@ -81,9 +83,9 @@ fn folded(pattern: &str, ast: &Ast) -> String {
     folded
 }
 
-/// Collects what is to be replaced, in order.
+/// An AST visitor that collects the replacements to make in a pattern, in source order.
 struct Folding {
-    /// What is written for the edge of a word.
+    /// The replacement for a `\b` word boundary.
     boundary: &'static str,
     changes: Vec<(Range<usize>, String)>,
 }
@@ -132,7 +134,8 @@ impl Visitor for Folding {
     fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Self::Err> {
         match item {
             ClassSetItem::Literal(literal) => self.literal(literal, true),
-            // A range of Han characters holds the simplified ones already; one of full-width digits has to move.
+            // A range of Han characters already includes the simplified forms, but a range of
+            // full-width characters must be mapped to ASCII.
             ClassSetItem::Range(range)
                 if is_full_width(range.start.c) && is_full_width(range.end.c) =>
             {
@@ -145,13 +148,13 @@ impl Visitor for Folding {
     }
 }
 
-/// Letters beyond ASCII of languages that part words by spaces: Latin with marks, Greek, Cyrillic and those after them, before
-/// the scripts of East Asia.
+/// Returns true for non-ASCII letters of scripts that separate words with spaces: accented Latin,
+/// Greek, Cyrillic and the other blocks below U+0E00.
 fn is_spaced(letter: char) -> bool {
     ('\u{a0}'..'\u{e00}').contains(&letter) && letter.is_alphabetic()
 }
 
-/// Full-width forms of ASCII, which keep its order.
+/// Returns true for the full-width forms of ASCII characters, which have the same order as ASCII.
 fn is_full_width(letter: char) -> bool {
     ('\u{ff01}'..='\u{ff5e}').contains(&letter)
 }

@@ -1,6 +1,9 @@
-//! Rules: keywords, patterns and facts about a contact, in order; the first that fits wins.
-//! Promise: compiled once; a text is looked through once for all keywords. Faults name the rule and the place.
-//! Not here: what a rule leads to: whoever compiled the rules knows each by its index.
+//! Ordered classification rules over a contact's keywords, patterns, intent, channel and history.
+//! The first matching rule wins.
+//!
+//! Rules are compiled once, and a text is scanned once for the keywords of all rules. Errors
+//! identify the rule and the position in it. Rules carry no action: the caller maps a rule's index
+//! to its outcome.
 
 use aho_corasick::AhoCorasick;
 use regex::Regex;
@@ -9,121 +12,126 @@ use crate::intents::Guess;
 use crate::pattern::{PatternFault, compile};
 use crate::text::{Text, is_spaced};
 
-/// Most rules: a page that a person still reads.
+/// Maximum number of rules, chosen so that a rule set stays reviewable.
 const RULES_MAX: usize = 1_000;
-/// Most keywords of all rules together.
+/// Maximum number of keywords across all rules.
 const KEYWORDS_MAX: usize = 10_000;
-/// Longest keyword in characters.
+/// Maximum length of a keyword, in characters.
 const KEYWORD_CHARS_MAX: usize = 64;
-/// Most patterns: each is looked for by itself. One usually takes 0.2 us for a question, and one that is made to be slow
-/// 4 ms for the longest text; each may keep half a megabyte.
+/// Maximum number of patterns, each of which is searched separately. A typical pattern takes 0.2 µs
+/// per message, and a deliberately slow one takes 4 ms on the longest text. Each may use up to 512
+/// KiB of memory.
 const PATTERNS_MAX: usize = 100;
 
-/// A confidence from which a guess is usually trusted, in thousandths.
+/// The default minimum confidence for an intent prediction, in thousandths.
 const CONFIDENCE_PERMILLE: u16 = 800;
 
-/// What must hold of a contact. Parts left empty hold always; a rule without any fits everybody.
+/// The conditions that a contact must all meet. An empty condition is always met, so a rule with no
+/// conditions matches every contact.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    /// One of these stands in the first message. English ones as whole words, or with `*` at the end as their beginning
-    /// (`refund*`); Chinese ones anywhere. Case, width, traditional or simplified characters make no difference.
+    /// The first message must contain one of these keywords. English keywords match whole words, or
+    /// prefixes if they end in `*` (`refund*`). Chinese keywords match anywhere. Matching ignores
+    /// case, character width and the difference between traditional and simplified characters.
     pub keywords: Vec<String>,
-    /// This regular expression matches in the first message, under the same differences. `\b` is the edge of an English
-    /// word, also beside a Chinese character.
+    /// The first message must match this regular expression, after the same normalization as for
+    /// keywords. `\b` matches the boundary of an English word, even next to a Chinese character.
     pub pattern: Option<String>,
-    /// The first message means one of these intents, for all that is known.
+    /// The predicted intent of the first message must be one of these.
     pub intents: Vec<String>,
-    /// How sure that must be, in thousandths; 800 by default. Below it the contact is left to later rules.
+    /// The minimum confidence of the predicted intent, in thousandths. Defaults to 800. Below it,
+    /// the contact falls through to later rules.
     pub confidence_permille: u16,
-    /// It comes over one of these channels.
+    /// The contact must arrive on one of these channels.
     pub channels: Vec<String>,
-    /// The customer has been here before.
+    /// The customer must have had these recent conversations.
     pub recent: Option<Recent>,
 }
 
-/// Earlier conversations that a rule asks for.
+/// A condition on the customer's previous conversations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recent {
-    /// So many at least.
+    /// The minimum number of matching conversations.
     pub count_min: usize,
-    /// Ended no longer ago than this.
+    /// Only conversations that ended at most this many milliseconds ago count.
     pub within_ms: u64,
-    /// About this topic, or any.
+    /// Only conversations with this topic count. `None` accepts any topic.
     pub topic: Option<String>,
 }
 
-/// What is known when a customer writes first.
+/// The input to classification: what is known when a customer's first message arrives.
 #[derive(Debug, Clone, Copy)]
 pub struct Contact<'a> {
-    /// The first message.
+    /// The customer's first message.
     pub text: &'a Text,
-    /// What it means, if somebody was asked.
+    /// The predicted intent of the message, if an intent model was run.
     pub guess: Option<Guess<'a>>,
-    /// The channel that it came over.
+    /// The channel that the message arrived on.
     pub channel: &'a str,
-    /// The customer's earlier conversations.
+    /// The customer's previous conversations.
     pub history: &'a [Past<'a>],
 }
 
-/// An earlier conversation.
+/// One of the customer's previous conversations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Past<'a> {
-    /// What it was about.
+    /// The topics of the conversation.
     pub topics: &'a [&'a str],
-    /// How long ago it ended.
+    /// Milliseconds since the conversation ended.
     pub ended_ago_ms: u64,
 }
 
-/// A fault in a rule. Rules count from 1.
+/// The reason that a rule failed to compile.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// The pattern is no regular expression, or too big.
+    /// The pattern is not a valid regular expression, or is too large.
     #[error("rule {rule}, column {column} of its pattern: {fault}")]
     Pattern {
-        /// Which rule.
+        /// The 1-based index of the rule.
         rule: usize,
-        /// Where in the pattern, in characters from 1.
+        /// The 1-based column in the pattern, in characters.
         column: usize,
-        /// What is wrong there.
+        /// A description of the error.
         fault: String,
     },
-    /// A keyword that nothing can match, or too long.
+    /// A keyword is empty or too long.
     #[error(
-        "rule {rule}: keyword {keyword:?} has {chars} characters, write 1 to {KEYWORD_CHARS_MAX}"
+        "rule {rule}: keyword {keyword:?} has {chars} characters, expected 1 to {KEYWORD_CHARS_MAX}"
     )]
     Keyword {
-        /// Which rule.
+        /// The 1-based index of the rule.
         rule: usize,
-        /// The keyword.
+        /// The keyword as written, truncated to the maximum length.
         keyword: String,
-        /// Its length as it is compared.
+        /// The length of the keyword in characters, after normalization.
         chars: usize,
     },
-    /// More than there is room for.
+    /// The rule set exceeds the limit on rules, keywords or patterns.
     #[error(
-        "rule {rule} is too much: at most {RULES_MAX} rules, {KEYWORDS_MAX} keywords, {PATTERNS_MAX} patterns"
+        "rule {rule} exceeds the limit of {RULES_MAX} rules, {KEYWORDS_MAX} keywords and \
+         {PATTERNS_MAX} patterns"
     )]
     TooMany {
-        /// The first rule over the limit.
+        /// The 1-based index of the first rule over the limit.
         rule: usize,
     },
 }
 
-/// Compiled rules, in order.
+/// A compiled, ordered list of rules.
 #[derive(Debug, Clone)]
 pub struct Rules {
     rules: Vec<(Rule, Option<Regex>)>,
-    /// Finds all keywords of all rules at once; `None` without any.
+    /// Searches for the keywords of all rules in one pass. `None` if there are no keywords.
     finder: Option<AhoCorasick>,
-    /// What the finder's keywords stand for.
+    /// Details of each keyword, indexed by its Aho-Corasick pattern ID.
     keywords: Vec<Keyword>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Keyword {
-    /// The index of its rule.
+    /// The index of the rule that the keyword belongs to.
     rule: usize,
-    /// A word must begin, or end, where it does.
+    /// Whether a match must start (or, for `ends_word`, end) at a word boundary.
     begins_word: bool,
     ends_word: bool,
 }
@@ -142,7 +150,7 @@ impl Default for Rule {
 }
 
 impl<'a> Contact<'a> {
-    /// A contact of whom nothing but the first message is known.
+    /// Creates a contact that has only a first message, with no intent, channel or history.
     pub fn new(text: &'a Text) -> Self {
         Self {
             text,
@@ -154,7 +162,7 @@ impl<'a> Contact<'a> {
 }
 
 impl Rules {
-    /// Compiles rules; their order is their rank.
+    /// Compiles the rules. Earlier rules take precedence.
     pub fn compile(rules: impl IntoIterator<Item = Rule>) -> Result<Self, RuleError> {
         let mut compiled = Vec::new();
         let mut keywords = Vec::new();
@@ -180,7 +188,7 @@ impl Rules {
             })?;
             compiled.push((rule, pattern));
         }
-        // Bounded as the keywords are, it can always be built.
+        // This should not fail, because the number and length of keywords are bounded.
         let finder = AhoCorasick::new(&words).map_err(|_| RuleError::TooMany {
             rule: compiled.len(),
         })?;
@@ -191,12 +199,13 @@ impl Rules {
         })
     }
 
-    /// The index, from 0, of the first rule that fits; `None` leaves the contact to whoever takes the rest.
+    /// Returns the 0-based index of the first matching rule, or `None` if the caller should apply
+    /// its default.
     pub fn first_fit(&self, contact: &Contact<'_>) -> Option<usize> {
         self.fitting(contact).next()
     }
 
-    /// The indexes, from 0, of all rules that fit, in order.
+    /// Returns the 0-based indexes of all matching rules, in order.
     pub fn fitting<'a>(&'a self, contact: &'a Contact<'a>) -> impl Iterator<Item = usize> + 'a {
         let text = contact.text.as_str();
         let named = self.named(text);
@@ -209,7 +218,7 @@ impl Rules {
         })
     }
 
-    /// For each rule whether one of its keywords stands in the text.
+    /// Returns, for each rule, whether `text` contains one of its keywords.
     fn named(&self, text: &str) -> Vec<bool> {
         let mut named = vec![false; self.rules.len()];
         let Some(finder) = &self.finder else {
@@ -228,7 +237,7 @@ impl Rules {
 }
 
 impl Rule {
-    /// Whether all holds that is not about the words of the message.
+    /// Returns true if the channel, intent and history conditions are met.
     fn fits_facts(&self, contact: &Contact<'_>) -> bool {
         let one_of = |texts: &[String], text: &str| texts.iter().any(|known| known == text);
         let meant = |guess: &Guess<'_>| {
@@ -257,7 +266,7 @@ impl Recent {
     }
 }
 
-/// A keyword as it is looked for, and where a word must begin or end.
+/// Parses a keyword into its normalized search string and its word boundary requirements.
 fn read_keyword(written: &str, rule: usize) -> Result<(String, Keyword), RuleError> {
     let whole = written.trim();
     let stem = whole.strip_suffix('*').unwrap_or(whole);

@@ -1,6 +1,7 @@
-//! Tests of rules: what a keyword or a pattern finds in what people write, and faults with their place.
-//! Promise: English and Chinese, each in the writings that occur.
-//! Not here: what an intent is learned from (`intents_test`).
+//! Tests for rules: keyword and pattern matching, rule order and error positions.
+//!
+//! They cover English and Chinese in their common spelling variants. Intent training is tested in
+//! `intents_test`.
 
 use proptest::prelude::*;
 
@@ -28,7 +29,7 @@ fn fits(rule: Rule, message: &str) -> bool {
 }
 
 #[test]
-fn a_keyword_is_found_in_every_writing() {
+fn keyword_matches_across_case_width_and_script() {
     for (word, message) in [
         ("refund", "Where is my REFUND?"),
         ("refund", "ｒｅｆｕｎｄ please"),
@@ -44,7 +45,7 @@ fn a_keyword_is_found_in_every_writing() {
 }
 
 #[test]
-fn an_english_keyword_is_a_whole_word() {
+fn english_keyword_matches_whole_words_only() {
     for (word, message) in [
         ("art", "my cart is empty"),
         ("refund", "I was refunded"),
@@ -57,7 +58,7 @@ fn an_english_keyword_is_a_whole_word() {
 }
 
 #[test]
-fn a_pattern_sees_the_same_text_as_a_keyword() {
+fn pattern_matches_normalized_text() {
     for (text, message) in [
         (r"\brefund\b", "我要REFUND了"),
         (r"訂單\s*[０-９]{6}", "订单 123456 还没到"),
@@ -74,12 +75,12 @@ fn a_pattern_sees_the_same_text_as_a_keyword() {
     assert!(!fits(pattern(r"\büberweisung"), "die Auslandsüberweisung"));
     assert!(
         !fits(pattern(r"（急）"), "急"),
-        "a full-width bracket is no group"
+        "a full-width parenthesis is a literal, not a group"
     );
 }
 
 #[test]
-fn a_fault_in_a_pattern_is_told_with_its_place() {
+fn pattern_error_reports_column() {
     let told = |text: &str| {
         Rules::compile([keyword("退款"), pattern(text)])
             .unwrap_err()
@@ -95,18 +96,18 @@ fn a_fault_in_a_pattern_is_told_with_its_place() {
     );
     assert!(
         told(r"(\w{100}){100}")
-            .starts_with("rule 2, column 1 of its pattern: too big when compiled")
+            .starts_with("rule 2, column 1 of its pattern: the compiled pattern is too large")
     );
     let empty = Rules::compile([keyword(" * ")]).unwrap_err().to_string();
     assert_eq!(
         empty,
-        "rule 1: keyword \" * \" has 0 characters, write 1 to 64"
+        "rule 1: keyword \" * \" has 0 characters, expected 1 to 64"
     );
 }
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// The first rule is for calls, the second for those who come back, the third for an intent.
+/// Builds rules that match, in order: voice calls, repeat contacts, an intent and a keyword.
 fn ranked() -> Rules {
     let recent = Recent {
         count_min: 2,
@@ -132,7 +133,7 @@ fn ranked() -> Rules {
 }
 
 #[test]
-fn the_first_rule_of_which_everything_holds_wins() {
+fn first_rule_with_all_conditions_met_wins() {
     let text = Text::read("refund");
     let chat = Contact {
         channel: "web",
@@ -158,7 +159,7 @@ fn the_first_rule_of_which_everything_holds_wins() {
 }
 
 #[test]
-fn a_customer_who_comes_back_soon_and_often_is_known() {
+fn history_condition_matches_repeat_contacts() {
     let text = Text::read("refund");
     let past = |topics, hours| Past {
         topics,
@@ -180,7 +181,7 @@ fn a_customer_who_comes_back_soon_and_often_is_known() {
 }
 
 #[test]
-fn a_guess_that_is_not_sure_enough_is_none() {
+fn low_confidence_prediction_does_not_match() {
     let text = Text::read("refund");
     let sure = |confidence_permille| {
         let guess = Guess {
@@ -193,13 +194,13 @@ fn a_guess_that_is_not_sure_enough_is_none() {
         };
         ranked().first_fit(&contact)
     };
-    // 80 % by default.
+    // The default threshold is 80%.
     assert_eq!((sure(800), sure(799)), (Some(2), Some(3)));
 }
 
 proptest! {
     #[test]
-    fn no_text_and_no_rule_makes_it_panic(
+    fn arbitrary_rules_and_text_do_not_panic(
         word in any::<String>(),
         expression in prop_oneof![any::<String>(), r"[a-c退款（）０\[\]()|*+?{},0-9\\bwdp^$.&~-]{0,24}"],
         message in any::<String>(),
@@ -212,7 +213,7 @@ proptest! {
     }
 
     #[test]
-    fn a_keyword_is_found_in_itself(word in "[a-zA-Zé０-９退貨款訂單 !'-]{1,40}") {
+    fn keyword_matches_itself(word in "[a-zA-Zé０-９退貨款訂單 !'-]{1,40}") {
         prop_assume!(!Text::read(&word).as_str().is_empty());
         prop_assert!(fits(keyword(&word), &word));
     }

@@ -1,15 +1,17 @@
-//! Texts as they are compared: one form for what people write in many.
-//! Promise: case, full or half width, traditional or simplified characters and kinds of spaces make no difference.
-//! Not here: what is looked for in them (`rules`, `intents`).
+//! Text normalization for matching.
+//!
+//! Normalization removes differences in case, character width, whitespace, and traditional versus
+//! simplified Chinese characters. `rules` and `intents` operate on the result.
 
 use std::sync::LazyLock;
 
 use unicode_normalization::UnicodeNormalization as _;
 
-/// Most characters that are read; a first message that is longer has said by then what it is about.
+/// Maximum number of characters considered. The topic of a longer first message is clear by this
+/// point.
 const CHARS_MAX: usize = 2_000;
 
-/// Traditional characters with their simplified ones, in order.
+/// Sorted pairs of a traditional Chinese character and its simplified form.
 static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
     let table = include_str!("simplified.txt").lines();
     let pairs = table
@@ -25,14 +27,15 @@ static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
     pairs
 });
 
-/// A message, ready to be looked through. Of a long one its first 2,000 characters count.
+/// A normalized message, ready for matching and truncated to 2,000 characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Text(String);
 
 impl Text {
-    /// Reads what a customer wrote; any text will do.
+    /// Normalizes a customer's message. Accepts any string.
     pub fn read(message: &str) -> Self {
-        // A single character can stand for 18.
+        // Truncate both before and after normalizing, because NFKC can expand one character into
+        // 18.
         let start: String = message.chars().take(CHARS_MAX).collect();
         let mut folded = String::with_capacity(start.len());
         for letter in fold(&start).take(CHARS_MAX) {
@@ -49,7 +52,7 @@ impl Text {
     }
 }
 
-/// The characters in the form in which they are compared; every kind of space is one space.
+/// Returns the normalized characters of `text`. Every whitespace character becomes an ASCII space.
 pub(crate) fn fold(text: &str) -> impl Iterator<Item = char> {
     let visible = text.chars().filter(|letter| !is_invisible(*letter));
     visible
@@ -70,17 +73,19 @@ fn simplified(letter: char) -> char {
     found.map_or(letter, |at| SIMPLIFIED[at].1)
 }
 
-/// Marks without a form of their own, which only keep words from being found.
+/// Returns true for zero-width and formatting characters, which would otherwise prevent a word from
+/// matching.
 fn is_invisible(letter: char) -> bool {
     matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}')
 }
 
-/// Whether it is part of a word of a language that writes spaces between words.
+/// Returns true for word characters of scripts that separate words with spaces.
 pub(crate) fn is_spaced(letter: char) -> bool {
     letter.is_alphanumeric() && !is_unspaced(letter)
 }
 
-/// Han, kana, hangul, Thai, Lao, Khmer and Burmese: where a word begins does not show, or it comes with its particles.
+/// Returns true for Han, kana, Hangul, Thai, Lao, Khmer and Burmese. These scripts either do not
+/// mark word boundaries or attach particles directly to words.
 pub(crate) fn is_unspaced(letter: char) -> bool {
     matches!(letter,
         '\u{0e00}'..='\u{0eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}'
@@ -93,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_in_many_ways_is_read_as_one() {
+    fn spelling_variants_normalize_to_same_text() {
         for (written, read) in [
             ("  Ｒｅｆｕｎｄ！\n\tPLEASE ", "refund! please"),
             ("請問怎麼申請退貨？", "请问怎么申请退货?"),
@@ -105,8 +110,8 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_up_to_its_bound() {
-        // One character that stands for eighteen.
+    fn long_message_is_truncated() {
+        // NFKC expands this character into 18 characters.
         let long = Text::read(&"\u{fdfa}".repeat(100_000));
         assert!(long.as_str().chars().count() <= CHARS_MAX);
     }

@@ -1,7 +1,9 @@
-//! What storing and reading one message costs, and a snapshot per conversation.
-//! Promise: the sizes of the throughput benchmark: 256-byte texts, UUID request ids.
-//! Not here: the log (`store`), the machine (`domain`).
-#![allow(missing_docs, reason = "criterion's macros make a public function")]
+//! Benchmarks encoding and decoding of log entries and snapshots, and the cost of the state hash
+//! chain.
+//!
+//! Sizes match the throughput benchmark: 256-byte messages and UUID request IDs. The log and the
+//! state machine are benchmarked in the `storage` and `acd` crates.
+#![allow(missing_docs, reason = "criterion's macros generate a public function")]
 
 use std::hint::black_box;
 
@@ -88,7 +90,7 @@ fn messages(criterion: &mut Criterion) {
 
 fn snapshots(criterion: &mut Criterion) {
     const CONVERSATIONS: u64 = 10_000;
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample has no fault");
+    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
     let adopted = VersionedPlan {
         version: PlanVersion(1),
         plan: std::sync::Arc::new(plan),
@@ -118,9 +120,9 @@ fn snapshots(criterion: &mut Criterion) {
     group.bench_function("decode", |b| b.iter(|| decode_cell(black_box(&chunks))));
 }
 
-/// A cell with one open conversation, in which the newest machine version is in force.
+/// Returns a cell at the newest state machine version with one open conversation.
 fn talking() -> Cell {
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample has no fault");
+    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
     let adopted = VersionedPlan {
         version: PlanVersion(1),
         plan: std::sync::Arc::new(plan),
@@ -142,7 +144,7 @@ fn talking() -> Cell {
     cell
 }
 
-/// What the machine's chain costs beside the machine: the two differ by it alone.
+/// Measures the overhead of the hash chain by applying the same entries with and without it.
 fn chain(criterion: &mut Criterion) {
     const MESSAGES: u64 = 1_000;
     let start = talking();
@@ -162,7 +164,7 @@ fn chain(criterion: &mut Criterion) {
         .collect();
     let mut group = criterion.benchmark_group("apply a message of 256 B");
     group.throughput(Throughput::Elements(MESSAGES));
-    group.bench_function("without the chain", |b| {
+    group.bench_function("without hash chain", |b| {
         b.iter_batched_ref(
             || start.clone(),
             |cell| {
@@ -173,7 +175,7 @@ fn chain(criterion: &mut Criterion) {
             BatchSize::LargeInput,
         )
     });
-    group.bench_function("with the chain", |b| {
+    group.bench_function("with hash chain", |b| {
         let mut applier = Applier::default();
         b.iter_batched_ref(
             || start.clone(),

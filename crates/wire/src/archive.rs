@@ -1,7 +1,8 @@
-//! An archived conversation: its bytes, and the hash over a row of them.
-//! Promise: every replica writes the same bytes for a sealed record, in programs of neighbouring
-//! versions too; damaged bytes are refused, never a panic.
-//! Not here: files and indexes (`store`), when a record is sealed (`domain`).
+//! Serialization of archived conversations.
+//!
+//! Invariant: every replica encodes a sealed conversation to the same bytes, even across adjacent
+//! releases. Corrupt input returns an error and never panics. Archive files and indexes are in the
+//! `storage` crate, and the `acd` crate decides when a conversation is sealed.
 
 use ::pb::store::v1 as pb;
 use domain::cell::conversation::Conversation;
@@ -12,10 +13,10 @@ use crate::error::{WireError, check_format};
 use crate::ids::need;
 use crate::snapshot::{conversation_from_wire, conversation_to_wire};
 
-/// The newest format of an archived conversation: what this version writes.
+/// The current format version of an archived conversation, which this release writes.
 pub const ARCHIVE_FORMAT: u32 = 1;
 
-/// The bytes of a sealed conversation.
+/// Encodes a sealed conversation for the archive.
 pub fn encode(conversation: &Conversation) -> Vec<u8> {
     let mut found = conversation_to_wire::conversation(conversation);
     if planted(Mutant::ArchiveLosesLastItem) {
@@ -28,10 +29,10 @@ pub fn encode(conversation: &Conversation) -> Vec<u8> {
     stored.encode_to_vec()
 }
 
-/// The conversation that these bytes hold.
+/// Decodes an archived conversation.
 ///
 /// # Errors
-/// When the bytes are no archived conversation, or one of a newer format.
+/// Fails if the bytes are not a valid archived conversation or use a newer format.
 pub fn decode(bytes: &[u8]) -> Result<Conversation, WireError> {
     let stored = pb::ArchivedConversation::decode(bytes)?;
     check_format(stored.format, ARCHIVE_FORMAT)?;

@@ -1,6 +1,7 @@
-//! Entries of a cell's log, as they are stored and as they are applied.
-//! Promise: `decode_entry(encode_entry(e)) == e`; equal entries have equal bytes.
-//! Not here: the log around them (`store`), snapshots (`snapshot`).
+//! Serialization of the entries in a cell's Raft log.
+//!
+//! Invariants: `decode_entry(encode_entry(e)) == e`, and equal entries encode to equal bytes. The
+//! log itself is in the `storage` crate, and snapshots are in `snapshot`.
 
 pub mod across;
 mod chain;
@@ -24,34 +25,34 @@ mod cell_test;
 #[cfg(test)]
 mod chain_test;
 
-/// The newest format of a stored entry: what this version writes.
+/// The current format version of a cell log entry, which this release writes.
 pub const ENTRY_FORMAT: u32 = 1;
 
-/// The stored form of an entry.
+/// Encodes a cell log entry.
 pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     to_wire::entry(entry).encode_to_vec()
 }
 
-/// The stored form of an entry of a traced request; `traceparent` is kept beside it.
+/// Encodes a cell log entry together with the W3C `traceparent` of the request that produced it.
 pub fn encode_traced(entry: &Entry, traceparent: String) -> Vec<u8> {
     let mut stored = to_wire::entry(entry);
     stored.traceparent = traceparent;
     stored.encode_to_vec()
 }
 
-/// Reads the stored form of an entry.
+/// Decodes a cell log entry.
 ///
 /// # Errors
-/// When the bytes are no entry, or one of a newer format or machine version.
+/// Fails if the bytes are not a valid entry, or use a newer format or state machine version.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, WireError> {
     decode_traced(bytes).map(|(entry, _)| entry)
 }
 
-/// The same with the `traceparent` that is kept beside the entry; empty where nobody traces it. Nothing is
-/// decided by it.
+/// Decodes a cell log entry and its `traceparent`, which is empty if the request was not traced.
+/// The `traceparent` never affects the state machine.
 ///
 /// # Errors
-/// As [`decode_entry`].
+/// Returns the same errors as [`decode_entry`].
 pub fn decode_traced(bytes: &[u8]) -> Result<(Entry, String), WireError> {
     let mut stored = pb::Entry::decode(bytes)?;
     check_format(stored.format, ENTRY_FORMAT)?;
@@ -60,8 +61,8 @@ pub fn decode_traced(bytes: &[u8]) -> Result<(Entry, String), WireError> {
     Ok((from_wire::entry(&upgrade(stored))?, traceparent))
 }
 
-/// Brings an entry of an older format up to date, one format at a time. The first format has
-/// nothing before it; the next one adds its step here.
+/// Migrates an entry from an older format, one version at a time. There is only one format so far.
+/// Add a migration step here for each new one.
 fn upgrade(stored: pb::Entry) -> pb::Entry {
     stored
 }

@@ -1,6 +1,7 @@
-//! Entries of the control group's log, as they are stored.
-//! Promise: `decode_entry(encode_entry(e)) == e`; equal entries have equal bytes.
-//! Not here: snapshots of the control state (`snapshot`).
+//! Serialization of the entries in the control group's Raft log.
+//!
+//! Invariants: `decode_entry(encode_entry(e)) == e`, and equal entries encode to equal bytes.
+//! Snapshots of the control state are in `snapshot`.
 
 pub(crate) mod from_wire;
 pub(crate) mod to_wire;
@@ -17,18 +18,19 @@ pub use to_wire::away as away_to_wire;
 #[cfg(test)]
 mod control_test;
 
-/// The newest format of a stored control entry: what this version writes.
+/// The current format version of a control log entry, which this release writes.
 pub const CONTROL_ENTRY_FORMAT: u32 = 1;
 
-/// The stored form of a control entry.
+/// Encodes a control log entry.
 pub fn encode_entry(entry: &ControlEntry) -> Vec<u8> {
     to_wire::entry(entry).encode_to_vec()
 }
 
-/// Reads the stored form of a control entry.
+/// Decodes a control log entry.
 ///
 /// # Errors
-/// When the bytes are no control entry, or one of a newer format or machine version.
+/// Fails if the bytes are not a valid control entry, or use a newer format or state machine
+/// version.
 pub fn decode_entry(bytes: &[u8]) -> Result<ControlEntry, WireError> {
     let stored = pb::ControlEntry::decode(bytes)?;
     check_format(stored.format, CONTROL_ENTRY_FORMAT)?;
@@ -36,8 +38,8 @@ pub fn decode_entry(bytes: &[u8]) -> Result<ControlEntry, WireError> {
     from_wire::entry(&upgrade(stored))
 }
 
-/// Brings an entry of an older format up to date, one format at a time. The first format has
-/// nothing before it; the next one adds its step here.
+/// Migrates an entry from an older format, one version at a time. There is only one format so far.
+/// Add a migration step here for each new one.
 fn upgrade(stored: pb::ControlEntry) -> pb::ControlEntry {
     stored
 }

@@ -1,87 +1,90 @@
-//! Why bytes are not what they should be.
-//! Promise: names the field, so that a person with the record at hand can find it.
-//! Not here: faults of a floor plan's TOML form (`floor`).
+//! Errors from decoding log entries, snapshots and archived conversations.
+//!
+//! Each error names the offending field where there is one, so that it can be located in the
+//! record. Errors in `routing.toml` are reported by `routing_toml`.
 
 use domain::cell::version::{FIRST_VERSION, NEWEST_VERSION};
 use domain::expression::ExpressionError;
 use domain::ids::{IdError, MachineVersion};
 
-/// Why stored bytes could not be read.
+/// The reason that stored bytes could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Not a message of this schema at all.
-    #[error("the bytes are not a protobuf message: {reason}")]
+    /// The bytes are not a valid protobuf message of the expected type.
+    #[error("invalid protobuf message: {reason}")]
     Malformed {
-        /// What the decoder said.
+        /// The protobuf decoder's error message.
         reason: String,
     },
-    /// Written by a newer program; stop this one rather than misread.
-    #[error("format {found} is newer than {known}, the newest that this version reads")]
+    /// The message was written in a newer format. The process must stop rather than misread it.
+    #[error("format {found} is newer than {known}, the newest that this release supports")]
     NewerFormat {
-        /// The message's format.
+        /// The format version of the message.
         found: u32,
-        /// The newest known.
+        /// The newest format version that this release supports.
         known: u32,
     },
-    /// Of a machine version that this program lacks; stop it rather than guess.
-    #[error("machine version {found} is newer than {known}, the newest that this program knows")]
+    /// The message requires a newer state machine version. The process must stop rather than
+    /// misapply it.
+    #[error("state machine version {found} is newer than {known}, the newest that this release supports")]
     NewerMachine {
-        /// The version that is needed.
+        /// The state machine version that the message requires.
         found: MachineVersion,
-        /// The newest known.
+        /// The newest state machine version that this release supports.
         known: MachineVersion,
     },
-    /// Format 0 was never written.
-    #[error("the message carries no format")]
+    /// The format version is missing. No release writes format 0.
+    #[error("the message has no format version")]
     NoFormat,
-    /// A field that every message of this kind has.
+    /// A required field is missing.
     #[error("{field} is missing")]
     Missing {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
     },
-    /// A field that holds no id.
+    /// A field contains a malformed ID.
     #[error("{field} {problem}")]
     BadId {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// Why it is none.
+        /// The reason that the ID is malformed.
         problem: IdError,
     },
-    /// A number outside what the field may hold.
-    #[error("{field} holds {value}, which has no meaning")]
+    /// A numeric or enum field is out of range.
+    #[error("{field} has the invalid value {value}")]
     BadValue {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// The number.
+        /// The invalid value.
         value: u64,
     },
-    /// A condition of a floor plan that does not compile.
+    /// A condition expression in a routing configuration does not compile.
     #[error("{field}: {problem}")]
     BadCondition {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// Why.
+        /// The compile error.
         problem: ExpressionError,
     },
-    /// The same key twice in one table.
-    #[error("{field} names {key} twice")]
+    /// A map contains the same key twice.
+    #[error("{field} contains the duplicate key {key}")]
     Repeated {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// The key.
+        /// The duplicate key.
         key: String,
     },
-    /// A snapshot that ends too early, goes on too long, or has its records in another order.
-    #[error("the snapshot is not whole: {reason}")]
+    /// A snapshot is truncated, has trailing data, or has records out of order.
+    #[error("the snapshot is incomplete or corrupt: {reason}")]
     NotWhole {
-        /// What did not fit.
+        /// A description of the inconsistency.
         reason: String,
     },
 }
 
 impl WireError {
-    /// Whether a newer program would read what this one cannot.
+    /// Returns true if the data was written by a newer release, so that an upgrade would resolve
+    /// the error.
     pub fn is_newer(&self) -> bool {
         matches!(self, Self::NewerFormat { .. } | Self::NewerMachine { .. })
     }
@@ -95,10 +98,10 @@ impl From<prost::DecodeError> for WireError {
     }
 }
 
-/// Compares a message's format with the newest known one.
+/// Checks a message's format version against the newest supported one.
 ///
 /// # Errors
-/// When there is none, or it is newer.
+/// Fails if the version is missing or too new.
 pub(crate) fn check_format(found: u32, known: u32) -> Result<(), WireError> {
     match found {
         0 => Err(WireError::NoFormat),
@@ -107,15 +110,15 @@ pub(crate) fn check_format(found: u32, known: u32) -> Result<(), WireError> {
     }
 }
 
-/// The machine version of a stored number; absent, which is 0, means the first.
+/// Decodes a state machine version. An absent field, which reads as 0, means version 1.
 pub(crate) fn machine_version(stored: u32) -> MachineVersion {
     MachineVersion(stored.max(1))
 }
 
-/// Compares a machine version with the newest known one.
+/// Decodes a state machine version and checks that this release supports it.
 ///
 /// # Errors
-/// When it is newer.
+/// Fails if the version is too new.
 pub(crate) fn check_machine(stored: u32) -> Result<MachineVersion, WireError> {
     let found = machine_version(stored);
     if found <= NEWEST_VERSION {
@@ -128,7 +131,7 @@ pub(crate) fn check_machine(stored: u32) -> Result<MachineVersion, WireError> {
     }
 }
 
-/// The stored number of a machine version: nothing is written for the first.
+/// Encodes a state machine version. Version 1 is encoded as 0, so that protobuf omits the field.
 pub(crate) fn machine_to_wire(version: MachineVersion) -> u32 {
     if version <= FIRST_VERSION {
         0

@@ -1,7 +1,9 @@
-//! The floor plan as people write it: `floor.toml`.
-//! Promise: `parse(render(p))` gives p for every plan; each fault has its line and column, and
-//! all faults of a file are listed at once; a plan that `parse` gives has no fault of `check`.
-//! Not here: what makes a plan impossible (`domain::control::check`), applying it (`control`).
+//! Parses, renders and diffs `routing.toml`, the text form of the routing configuration.
+//!
+//! Invariant: parsing the output of `render` returns an equal configuration. The parser reports all
+//! errors in a file together, each with a line and column. A configuration returned by `parse` has
+//! passed validation. The validation rules, and the command that applies a configuration, are in
+//! the `topology` crate.
 
 mod diff;
 mod eligible;
@@ -32,19 +34,20 @@ mod floor_test;
 #[cfg(test)]
 mod intake_test;
 
-/// The plan that `dev` starts with: three sites, six queues, forty agents.
+/// The sample configuration that `antiphon dev` starts with: three sites, six queues and forty
+/// agents.
 pub const SAMPLE: &str = include_str!("../../../deploy/floor.toml");
 
-/// One fault of a `floor.toml`.
+/// An error in a `routing.toml` file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FloorFault {
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: u32,
-    /// The column in characters, from 1.
+    /// The 1-based column, in characters.
     pub column: u32,
-    /// What is wrong.
+    /// A description of the error.
     pub message: String,
-    /// A known word that may have been meant.
+    /// A similar valid name, for a "did you mean" hint.
     pub suggestion: Option<String>,
 }
 
@@ -58,20 +61,20 @@ impl fmt::Display for FloorFault {
     }
 }
 
-/// Reads a plan and judges it.
+/// Parses and validates a routing configuration.
 ///
 /// # Errors
-/// Every fault in order of its place. Faults of form hide those of meaning, because a plan that
-/// cannot be read cannot be judged.
+/// Returns all errors, sorted by position. Validation runs only if there are no syntax or type
+/// errors.
 pub fn parse(text: &str) -> Result<FloorPlan, Vec<FloorFault>> {
     parse_with(text, |_| Vec::new())
 }
 
-/// The same with a further judge, for what takes more than the plan to judge. Of a place that has a fault already it is not
-/// heard.
+/// Like `parse`, but also runs `extra_checks`, for validation that needs more than the
+/// configuration itself. An extra error is dropped if its key already has an error.
 ///
 /// # Errors
-/// As `parse`.
+/// Returns the same errors as `parse`, plus those from `extra_checks`.
 pub fn parse_with(
     text: &str,
     further: impl Fn(&FloorPlan) -> Vec<PlanFault>,
@@ -87,10 +90,10 @@ pub fn parse_with(
     })
 }
 
-/// Reads a plan without judging it, as `floor show` of an old version needs.
+/// Parses a routing configuration without validating it, which is needed to display an old version.
 ///
 /// # Errors
-/// Every fault of form in order of its place.
+/// Returns all syntax and type errors, sorted by position.
 pub fn parse_unchecked(text: &str) -> Result<FloorPlan, Vec<FloorFault>> {
     read(text, |_| Vec::new())
 }

@@ -1,6 +1,5 @@
-//! Ids and other small values that several messages share.
-//! Promise: what one direction writes the other reads back as the same value.
-//! Not here: whole messages (`cell`, `plan`, `control`).
+//! Protobuf conversions for IDs and other small values that several message types share. Every
+//! value round-trips unchanged.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -16,12 +15,12 @@ use domain::plan::CustomerAttribute;
 
 use crate::error::WireError;
 
-/// The value of a field that must be there.
+/// Unwraps a required field, or returns an error that names it.
 pub(crate) fn need<T>(value: Option<T>, field: &'static str) -> Result<T, WireError> {
     value.ok_or(WireError::Missing { field })
 }
 
-/// A name of any kind.
+/// Parses a string ID of any type.
 pub(crate) fn name<T: FromStr<Err = IdError>>(
     text: &str,
     field: &'static str,
@@ -30,7 +29,7 @@ pub(crate) fn name<T: FromStr<Err = IdError>>(
         .map_err(|problem| WireError::BadId { field, problem })
 }
 
-/// A name that may be absent.
+/// Parses an optional string ID.
 pub(crate) fn optional_name<T: FromStr<Err = IdError>>(
     text: Option<&String>,
     field: &'static str,
@@ -38,7 +37,7 @@ pub(crate) fn optional_name<T: FromStr<Err = IdError>>(
     text.map(|text| name(text, field)).transpose()
 }
 
-/// The fault of an enum's number that has no meaning.
+/// Returns the error for an unknown enum value.
 pub(crate) fn bad_enum(field: &'static str, value: i32) -> WireError {
     WireError::BadValue {
         field,
@@ -46,7 +45,7 @@ pub(crate) fn bad_enum(field: &'static str, value: i32) -> WireError {
     }
 }
 
-/// A number that is stored with more bits than it may have.
+/// Narrows a protobuf `uint32` to a `u8`, failing if it is out of range.
 pub(crate) fn small(stored: u32, field: &'static str) -> Result<u8, WireError> {
     let value = stored.into();
     u8::try_from(stored).map_err(|_| WireError::BadValue { field, value })
@@ -91,7 +90,8 @@ pub(crate) fn offer(id: Option<&pb::OfferId>) -> Result<OfferId, WireError> {
     })
 }
 
-/// A UUID goes as its bytes, without a heap allocation for its text: messages are the hot path.
+/// Encodes a request ID. A UUID is stored as 16 raw bytes, which avoids formatting it on the hot
+/// path.
 pub(crate) fn request_id_to_wire(id: &RequestId) -> pb::RequestId {
     match id.as_uuid() {
         Some(uuid) => pb::RequestId {
@@ -114,13 +114,13 @@ pub(crate) fn request_id(id: Option<&pb::RequestId>) -> Result<RequestId, WireEr
     }
     let uuid: [u8; 16] = id.uuid.as_ref().try_into().map_err(|_| {
         bad(IdError::BadForm {
-            form: "16 bytes of a UUID",
+            form: "a 16-byte UUID",
         })
     })?;
     Ok(RequestId::from_uuid(uuid))
 }
 
-/// Shares the bytes: no copy before the encoder's own.
+/// Encodes a message body without copying its bytes.
 pub(crate) fn body_to_wire(body: &Body) -> pb::Body {
     pb::Body {
         key_id: body.key_id,
@@ -135,7 +135,7 @@ pub(crate) fn body(body: &pb::Body) -> Body {
     }
 }
 
-/// What is known of a customer.
+/// Encodes a customer's attributes.
 pub(crate) fn attributes_to_wire(known: &[CustomerAttribute]) -> Vec<pb::CustomerAttribute> {
     let known = known.iter();
     known
@@ -159,7 +159,7 @@ fn attribute(stored: &pb::CustomerAttribute) -> Result<CustomerAttribute, WireEr
     })
 }
 
-/// A hash as its bytes.
+/// Encodes a hash as raw bytes.
 pub(crate) fn digest_to_wire(digest: Digest) -> Bytes {
     Bytes::copy_from_slice(&digest.0)
 }
@@ -241,7 +241,7 @@ pub(crate) fn actor(actor: Option<&pb::Actor>) -> Result<Actor, WireError> {
             owner_epoch: OwnerEpoch(bot.owner_epoch),
         },
         Who::Staff(staff) => Actor::Staff {
-            staff: name(&staff.staff, "actor.staff")?,
+            staff: name(&staff.staff, "actor.supervisor")?,
         },
     })
 }
@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_uuid_is_stored_as_sixteen_bytes_and_every_id_comes_back() {
+    fn request_id_round_trips_and_uuid_is_stored_as_16_bytes() {
         let uuid = "6f1c2d3e-0000-4abc-8def-0123456789ab";
         for (text, bytes) in [
             (uuid, 16),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_of_another_length_is_refused() {
+    fn uuid_of_wrong_length_is_rejected() {
         let stored = pb::RequestId {
             uuid: Bytes::from_static(b"short"),
             text: String::new(),

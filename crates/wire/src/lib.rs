@@ -1,7 +1,13 @@
-//! Between the domain's types and bytes: log entries, snapshots, the floor plan's TOML form.
-//! Promise: pure; bytes from outside never panic; every stored message carries its format, and
-//! older formats are brought up to date in one place per message.
-//! Not here: the schemas (`pb`), files and sockets (`store`, `raft`), the public API (`api`).
+//! Serialization of Antiphon's log entries, snapshots, archived conversations and routing
+//! configuration.
+//!
+//! `cell` and `control` encode the entries of the two kinds of Raft group, `snapshot` encodes their
+//! state, and `archive` encodes sealed conversations. `routing_config` is the binary form of the
+//! routing configuration and `routing_toml` is its text form. The protobuf schemas are in
+//! `proto-internal`, and the `storage` and `raft` crates do the I/O.
+//!
+//! All functions are pure, and decoding untrusted bytes never panics. Every stored message carries
+//! a format version, and each message type migrates older formats in one place.
 
 pub mod archive;
 pub mod cell;

@@ -1,6 +1,7 @@
-//! The floor plan, as it is stored in log entries and snapshots.
-//! Promise: `decode_plan(encode_plan(p)) == p`; equal plans have equal bytes.
-//! Not here: the TOML form (`floor`), whether the plan makes sense (`domain::control::check`).
+//! The binary form of the routing configuration, as stored in log entries and snapshots.
+//!
+//! Invariants: a configuration round-trips unchanged, and equal configurations encode to equal
+//! bytes. The text form is in `routing_toml`, and the validation rules are in the `topology` crate.
 
 pub(crate) mod from_wire;
 pub(crate) mod to_wire;
@@ -21,52 +22,55 @@ use crate::ids::name;
 #[cfg(test)]
 mod plan_test;
 
-/// The newest format of a stored plan: what this version writes.
+/// The current format version of a stored routing configuration, which this release writes.
 pub const PLAN_FORMAT: u32 = 1;
-/// Largest encoded plan in bytes: no log entry is larger than 1 MiB plus its envelope.
+/// Maximum size of an encoded routing configuration, in bytes. A log entry is limited to 1 MiB plus
+/// its envelope.
 pub const PLAN_BYTES_MAX: usize = 1 << 20;
 
-/// The stored form of a plan.
+/// Encodes a routing configuration.
 pub fn encode_plan(plan: &FloorPlan) -> Vec<u8> {
     plan_to_wire(plan).encode_to_vec()
 }
 
-/// Reads the stored form of a plan.
+/// Decodes a routing configuration.
 ///
 /// # Errors
-/// When the bytes are no plan, or one of a newer format.
+/// Fails if the bytes are not a valid configuration or use a newer format.
 pub fn decode_plan(bytes: &[u8]) -> Result<FloorPlan, WireError> {
     plan_from_wire(&pb::FloorPlan::decode(bytes)?)
 }
 
-/// The sites of a residency, as plans, entries and the cells' leaders send them.
+/// Encodes a data residency restriction as its list of sites, for configurations, log entries and
+/// RPCs between cell leaders.
 pub fn residency_to_wire(residency: &Residency) -> Vec<String> {
     residency.sites().map(ToString::to_string).collect()
 }
 
-/// The same back.
+/// Decodes a data residency restriction.
 ///
 /// # Errors
-/// When one of them is no name.
+/// Fails if a site ID is malformed.
 pub fn residency(stored: &[String]) -> Result<Residency, WireError> {
     let sites = stored.iter().map(|site| name(site, "residency"));
     Ok(Residency::at(sites.collect::<Result<_, _>>()?))
 }
 
-/// A class of urgency, as the cells' leaders send it; unspecified where there is none.
+/// Encodes a priority class for RPCs between cell leaders. `None` becomes the unspecified value.
 pub fn urgency_to_wire(urgency: Option<Urgency>) -> i32 {
     to_wire::maybe_urgency(urgency).into()
 }
 
-/// The same back.
+/// Decodes an optional priority class.
 ///
 /// # Errors
-/// When there is no such class.
+/// Fails if the enum value is unknown.
 pub fn urgency(stored: i32) -> Result<Option<Urgency>, WireError> {
     from_wire::maybe_urgency(stored)
 }
 
-/// Every fault of a plan: those of `domain::control::check`, and its size.
+/// Validates a routing configuration with the `topology` crate's rules and checks its encoded size.
+/// Returns all errors.
 pub fn check_plan(plan: &FloorPlan) -> Vec<PlanFault> {
     let mut faults = domain::control::check(plan);
     let bytes = plan_to_wire(plan).encoded_len();
@@ -84,7 +88,7 @@ pub fn check_plan(plan: &FloorPlan) -> Vec<PlanFault> {
     faults
 }
 
-/// Compares a stored plan's format with the newest known one.
+/// Checks that this release supports the format version of a stored configuration.
 fn check_plan_format(stored: &pb::FloorPlan) -> Result<(), WireError> {
     check_format(stored.format, PLAN_FORMAT)
 }

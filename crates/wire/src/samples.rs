@@ -1,6 +1,7 @@
-//! Made-up values of every stored type, for the tests of this crate.
-//! Promise: each command variant and each optional field is drawn.
-//! Not here: openings (`opens`), floor plans (`plans`), claims.
+//! Proptest strategies for every serialized type, used by this crate's tests.
+//!
+//! They generate every command variant and every optional field. The submodules cover `Open`
+//! commands, routing configurations and remote agent requests.
 
 mod claims;
 mod opens;
@@ -36,7 +37,7 @@ use opens::opening_commands;
 pub(crate) use plans::{empty_plan, plans};
 use plans::{pools, residencies, urgencies};
 
-/// Names as people write them: other scripts, dots, spaces and quotes.
+/// Generates realistic but awkward IDs, with non-Latin scripts, dots, spaces and quotes.
 pub(crate) fn names<T: FromStr<Err = IdError> + Debug>() -> impl Strategy<Value = T> {
     let parse = |text: String| text.parse().expect("well formed");
     prop_oneof![
@@ -489,7 +490,7 @@ fn agent_commands() -> impl Strategy<Value = Command> {
 
 fn held_buckets() -> impl Strategy<Value = HeldBuckets> {
     let sets = vec(any::<u8>(), SET_BYTES)
-        .prop_map(|bytes| BucketSet::from_bytes(bytes.try_into().expect("of that length")));
+        .prop_map(|bytes| BucketSet::from_bytes(bytes.try_into().expect("the length is SET_BYTES")));
     let regions = proptest::collection::btree_map(names(), sets, 0..3);
     (regions, any::<bool>()).prop_map(|(regions, others)| HeldBuckets { regions, others })
 }
@@ -537,7 +538,7 @@ fn leader_commands() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Entries with any command.
+/// Generates log entries with any command.
 pub(crate) fn entries() -> impl Strategy<Value = Entry> {
     let commands = prop_oneof![
         conversation_commands(),

@@ -1,7 +1,9 @@
-//! Snapshots: the state of a cell or of the control group as chunks of bytes.
-//! Promise: equal states give equal bytes, in a fixed order; chunks have at most 1 MiB; what is
-//! decoded is the state that was encoded; damaged bytes are refused, never a panic.
-//! Not here: files and checksums (`store`), sending (`raft`), when one is taken (`node`).
+//! Encodes the state of a cell or of the control group as a sequence of snapshot chunks.
+//!
+//! Invariants: equal states encode to equal bytes, a state round-trips unchanged, and each chunk is
+//! at most 1 MiB. Corrupt input returns an error and never panics. The `storage` crate handles
+//! files and checksums, the `raft` crate transfers snapshots, and the server decides when to take
+//! one.
 
 pub(crate) mod cell_from_wire;
 pub(crate) mod cell_to_wire;
@@ -22,15 +24,15 @@ mod history;
 #[cfg(test)]
 mod snapshot_test;
 
-/// Largest chunk in bytes.
+/// Maximum size of a snapshot chunk, in bytes.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// The newest format of a cell's snapshot: what this version writes.
+/// The current format version of a cell snapshot, which this release writes.
 pub const CELL_FORMAT: u32 = 1;
-/// The newest format of a control snapshot: what this version writes.
+/// The current format version of a control snapshot, which this release writes.
 pub const CONTROL_FORMAT: u32 = 1;
 
-/// The chunks of a cell's snapshot. Taking it is cheap; the first chunk lists the parts, each
-/// further one encodes what fits in it.
+/// An iterator over the chunks of a cell snapshot. It is cheap to create: the first call to `next`
+/// collects the records, and each call encodes only as many as fill one chunk.
 pub struct CellChunks {
     frozen: Option<FrozenCell>,
     parts: std::vec::IntoIter<Part>,
@@ -38,7 +40,7 @@ pub struct CellChunks {
 }
 
 impl CellChunks {
-    /// The chunks of a frozen state.
+    /// Creates an iterator over a point-in-time view of a cell's state.
     pub fn new(frozen: FrozenCell) -> Self {
         Self {
             frozen: Some(frozen),
@@ -53,7 +55,8 @@ impl Iterator for CellChunks {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         if let Some(frozen) = self.frozen.take() {
-            // Pointers only: a million conversations are 24 MiB here, for the time of encoding.
+            // This copies only pointers: a million conversations take 24 MiB until encoding
+            // finishes.
             self.parts = frozen.parts().collect::<Vec<_>>().into_iter();
         }
         let Self { parts, writer, .. } = self;
@@ -64,14 +67,14 @@ impl Iterator for CellChunks {
     }
 }
 
-/// A hash over the chunks of a cell's snapshot, made piece by piece: equal for equal states.
+/// Incrementally hashes the chunks of a cell snapshot. Equal states have equal hashes.
 pub struct StateHash {
     chunks: CellChunks,
     hasher: blake3::Hasher,
 }
 
 impl StateHash {
-    /// Begins to hash a frozen state.
+    /// Starts hashing a point-in-time view of a cell's state.
     pub fn new(frozen: FrozenCell) -> Self {
         Self {
             chunks: CellChunks::new(frozen),
@@ -79,7 +82,7 @@ impl StateHash {
         }
     }
 
-    /// Hashes one more chunk of at most 1 MiB; the hash when there is none left.
+    /// Hashes the next chunk of at most 1 MiB. Returns the final hash once no chunks remain.
     pub fn step(&mut self) -> Option<[u8; 32]> {
         match self.chunks.next() {
             Some(chunk) => {
@@ -90,7 +93,7 @@ impl StateHash {
         }
     }
 
-    /// The hash of a state whose chunks are at hand.
+    /// Returns the hash of a snapshot that is already encoded.
     pub fn of_chunks<C: AsRef<[u8]>>(chunks: &[C]) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new();
         for chunk in chunks {
@@ -100,10 +103,10 @@ impl StateHash {
     }
 }
 
-/// The cell that a snapshot's chunks hold.
+/// Decodes a cell from the chunks of its snapshot.
 ///
 /// # Errors
-/// When the chunks are no whole snapshot of a cell, or one of a newer format.
+/// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
 pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, WireError> {
     let parts = cell_from_wire::parts(chunks)?;
     Cell::from_parts(parts).map_err(|error| WireError::NotWhole {
@@ -111,14 +114,14 @@ pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, WireError> {
     })
 }
 
-/// The chunks of a control snapshot.
+/// An iterator over the chunks of a control snapshot.
 pub struct ControlChunks {
     records: std::vec::IntoIter<control_to_wire::Record>,
     writer: ChunkWriter,
 }
 
 impl ControlChunks {
-    /// The chunks of a control state.
+    /// Creates an iterator over the chunks of a control state.
     pub fn new(parts: &ControlParts) -> Self {
         Self {
             records: control_to_wire::records(parts).into_iter(),
@@ -136,10 +139,10 @@ impl Iterator for ControlChunks {
     }
 }
 
-/// The control machine that a snapshot's chunks hold.
+/// Decodes the control state machine from the chunks of its snapshot.
 ///
 /// # Errors
-/// When the chunks are no whole snapshot of a control state, or one of a newer format.
+/// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
 pub fn decode_control<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Control, WireError> {
     control_from_wire::parts(chunks).map(Control::from_parts)
 }

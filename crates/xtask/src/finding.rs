@@ -1,24 +1,25 @@
-//! Findings: what a check has to say about one place in the repository.
-//! Promise: prints as `file:line: rule: text`, which editors can jump to; sorts by place.
-//! Not here: the checks (`tidy`, `layers`).
+//! Findings reported by the `tidy` and `layers` checks.
+//!
+//! A finding prints as `file:line: rule: text`, so editors can jump to it. Findings sort by
+//! location.
 
 use std::fmt;
 
-/// One fault, with its place and what to do about it.
+/// A rule violation, with its location and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// Path from the root of the repository, with `/` between its parts.
+    /// The path relative to the repository root, with `/` separators.
     pub file: String,
-    /// Line, counted from 1; 0 means the whole file.
+    /// The 1-based line number, or 0 if the finding applies to the whole file.
     pub line: usize,
-    /// Short name of the rule, the same that a waiver names.
+    /// The short name of the rule, as used in waivers.
     pub rule: &'static str,
-    /// What is wrong and what to do.
+    /// What is wrong and how to fix it.
     pub text: String,
 }
 
 impl Finding {
-    /// A finding about one line of a file.
+    /// Creates a finding for one line of a file.
     pub fn at(file: &str, line: usize, rule: &'static str, text: impl Into<String>) -> Self {
         Self {
             file: file.to_owned(),
@@ -28,7 +29,7 @@ impl Finding {
         }
     }
 
-    /// A finding about a file as a whole.
+    /// Creates a finding for a whole file.
     pub fn whole(file: &str, rule: &'static str, text: impl Into<String>) -> Self {
         Self::at(file, 0, rule, text)
     }
@@ -43,7 +44,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Prints every finding and a closing line. True when there was none.
+/// Prints every finding and a summary line. Returns true if there are no findings.
 pub fn report(check: &str, mut findings: Vec<Finding>) -> bool {
     findings.sort();
     for finding in &findings {

@@ -1,15 +1,17 @@
-//! Gate: the commands around tidy and layers that a change passes before it lands.
-//! Promise: `check` writes nothing to the tree; every step runs, and the failed ones are named at the end.
-//! Not here: the test run, which takes longer (`cargo test --workspace`), and what CI adds (`.ci/run`).
+//! Runs rustfmt and clippy for `cargo xtask check` and `cargo xtask fix`.
+//!
+//! `check` never modifies the working tree. Every step runs even if an earlier one fails, and each
+//! failed step is reported. The slower `cargo test --workspace` runs separately, and `.ci/run`
+//! lists the additional CI steps.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-/// Formatting, without writing.
+/// Cargo arguments that check formatting without modifying files.
 const FORMAT_CHECK: &[&str] = &["fmt", "--all", "--check"];
-/// Lints of every target, tests and benchmarks included.
+/// Cargo arguments that lint every target, including tests and benchmarks.
 const LINT_CHECK: &[&str] = &[
     "clippy",
     "--workspace",
@@ -19,7 +21,7 @@ const LINT_CHECK: &[&str] = &[
     "-D",
     "warnings",
 ];
-/// What clippy can mend by itself, also in a tree with changes.
+/// Cargo arguments that apply clippy's automatic fixes, even with uncommitted changes.
 const LINT_FIX: &[&str] = &[
     "clippy",
     "--workspace",
@@ -28,24 +30,24 @@ const LINT_FIX: &[&str] = &[
     "--allow-dirty",
     "--allow-staged",
 ];
-/// Formatting, after the lints were mended.
+/// Cargo arguments that format the code. Runs after the lint fixes.
 const FORMAT_FIX: &[&str] = &["fmt", "--all"];
 
-/// The cargo that started us, else the one on the path.
+/// Returns the path of the cargo that launched xtask, or `cargo` from `PATH`.
 pub fn cargo() -> String {
     #[allow(
         clippy::disallowed_methods,
-        reason = "cargo tells its own path in no other way"
+        reason = "cargo exposes its own path only through the environment"
     )]
     std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }
 
-/// Format and lints. True when both pass.
+/// Checks formatting and lints. Returns true if both pass.
 pub fn check(root: &Path) -> Result<bool> {
     run_all(root, &[FORMAT_CHECK, LINT_CHECK])
 }
 
-/// Mends what can be mended. True when every command ended well.
+/// Applies automatic lint and formatting fixes. Returns true if every command succeeded.
 pub fn fix(root: &Path) -> Result<bool> {
     run_all(root, &[LINT_FIX, FORMAT_FIX])
 }

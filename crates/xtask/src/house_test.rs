@@ -1,5 +1,5 @@
-//! The house rules as tests: `cargo test` runs tidy and layers on this repository.
-//! Promise: a change that breaks a house rule fails its own test run.
+//! Runs the `tidy` and `layers` checks on this repository as tests, so a change that violates a
+//! project rule fails `cargo test`.
 
 use crate::finding::Finding;
 use crate::{layers, root, tidy, tree};
@@ -12,20 +12,20 @@ fn listed(findings: &[Finding]) -> String {
 }
 
 #[test]
-fn this_repository_is_tidy() {
+fn repository_passes_tidy() {
     let tree = tree::Tree::read(&root()).unwrap();
     assert!(
         tree.holds("crates/xtask/src/house_test.rs"),
-        "the whole repository is read"
+        "the tree must cover the whole repository"
     );
     let findings = tidy::check(&tree);
     assert!(findings.is_empty(), "{}", listed(&findings));
 }
 
 #[test]
-fn this_workspace_keeps_its_layers() {
+fn workspace_passes_layer_check() {
     let graph = layers::Graph::read(&root()).unwrap();
-    assert!(graph.ours().count() > 1, "the whole workspace is read");
+    assert!(graph.ours().count() > 1, "the graph must cover the whole workspace");
     let findings = layers::check(&graph);
     assert!(findings.is_empty(), "{}", listed(&findings));
 }

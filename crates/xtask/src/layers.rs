@@ -1,6 +1,8 @@
-//! Layers: which crate may import which, as data, checked over the dependency closure.
-//! Promise: lists every edge that breaks the order, with the manifest and what to do.
-//! Not here: licences, sources and banned packages (`deny.toml`); words inside a file (`tidy`).
+//! The rules for which crate may depend on which, checked against direct and transitive
+//! dependencies.
+//!
+//! Each violation is reported with its manifest and a suggested fix. Licenses, sources and banned
+//! packages are configured in `deny.toml`, and `tidy` checks file contents.
 
 mod check;
 mod graph;
@@ -8,7 +10,7 @@ mod graph;
 pub use check::check;
 pub use graph::Graph;
 
-/// Our crates, in order: a crate may import only crates above it.
+/// The workspace crates in layer order. A crate may depend only on crates listed before it.
 pub const ORDER: &[&str] = &[
     "mutants",
     "schedule",
@@ -35,150 +37,152 @@ pub const ORDER: &[&str] = &[
     "xtask",
 ];
 
-/// Crates of ours that one crate may import, where the order alone would let it have more.
+/// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct Only {
-    /// The crate.
+    /// The restricted crate.
     pub name: &'static str,
-    /// What it may import of ours; its tests may take more.
+    /// The workspace crates that it may depend on. Dev-dependencies are exempt.
     pub imports: &'static [&'static str],
-    /// Why.
+    /// The rationale, shown in findings.
     pub reason: &'static str,
 }
 
-/// Narrower than the order.
+/// The crates whose dependencies are restricted beyond the layer order.
 pub const ONLY: &[Only] = &[
     Only {
         name: "client",
         imports: &["mutants", "pb", "rpc"],
-        reason: "an application embeds the SDK without the server",
+        reason: "applications embed the SDK without the server",
     },
     Only {
         name: "domain",
         imports: &["mutants"],
-        reason: "decisions know neither wire nor machine",
+        reason: "domain logic must not depend on encoding or I/O",
     },
     Only {
         name: "mutants",
         imports: &[],
-        reason: "whatever may have a bug planted in it imports it",
+        reason: "any crate that contains a mutant depends on it",
     },
     Only {
         name: "schedule",
         imports: &[],
-        reason: "time zones and rosters are asked about by several, and know nobody",
+        reason: "several crates use time zones and schedules, so it must stay a leaf crate",
     },
     Only {
         name: "triage",
         imports: &[],
-        reason: "what a text means does not depend on who asks",
+        reason: "text classification must not depend on its callers",
     },
     Only {
         name: "xtask",
         imports: &[],
-        reason: "the checks must build when nothing else does",
+        reason: "the checks must build even when nothing else does",
     },
 ];
 
-/// Packages that must not be reached from a crate, however indirectly.
+/// Forbids some crates from depending on certain packages, even transitively.
 pub struct Wall {
-    /// The crates behind the wall.
+    /// The crates that the rule applies to.
     pub names: &'static [&'static str],
-    /// What they must not reach; `tonic*` is every package whose name starts so.
+    /// The forbidden packages. `tonic*` matches every package with that prefix.
     pub refused: &'static [&'static str],
-    /// Why.
+    /// The rationale, shown in findings.
     pub reason: &'static str,
 }
 
-/// Walls, over normal dependencies.
+/// The forbidden dependencies. Only normal dependencies are checked.
 pub const WALLS: &[Wall] = &[
     Wall {
         names: &["pb"],
         refused: &["tonic*", "tokio*", "hyper*"],
-        reason: "messages are data: domain tools read them without a network stack",
+        reason: "messages are plain data that tools must be able to read without a network stack",
     },
     Wall {
         names: &["conversation", "router", "channels", "api"],
         refused: &["raft", "store", "openraft", "sled"],
-        reason: "they know ports, so that a test or a simulation can stand behind them",
+        reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
     },
 ];
 
-/// Sections of a manifest that a rule looks at.
+/// The manifest sections that a rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sections {
-    /// Every section, tests included.
+    /// Every section, including dev-dependencies.
     All,
-    /// What is linked into the product or runs in its build.
+    /// Normal and build dependencies only.
     Product,
 }
 
-/// A package that only some crates of ours may name in their manifest.
+/// Allows only certain workspace crates to depend directly on an external package.
 pub struct NamedBy {
-    /// The package; `openraft*` is every package whose name starts so.
+    /// The package. `openraft*` matches every package with that prefix.
     pub package: &'static str,
-    /// Who may name it.
+    /// The crates that may depend on it.
     pub by: &'static [&'static str],
-    /// In which sections the others may not.
+    /// The manifest sections in which other crates must not list it.
     pub sections: Sections,
-    /// Why.
+    /// The rationale, shown in findings.
     pub reason: &'static str,
 }
 
-/// Packages behind one door.
+/// The external packages that are confined to certain crates.
 pub const NAMED_BY: &[NamedBy] = &[
     NamedBy {
         package: "openraft*",
         by: &["raft"],
         sections: Sections::All,
-        reason: "a change of its interface must touch one crate",
+        reason: "an openraft API change must affect only one crate",
     },
     NamedBy {
         package: "sled",
         by: &["store"],
         sections: Sections::All,
-        reason: "the archive's index can then be replaced in one crate",
+        reason: "the archive index must be replaceable within one crate",
     },
     NamedBy {
         package: "tonic*",
         by: &["rpc", "client", "raft", "api", "node", "cli", "sim", "fuzz"],
         sections: Sections::All,
-        reason: "wire types stop at the edge",
+        reason: "gRPC types must not leak past the transport layer",
     },
     NamedBy {
         package: "rand*",
         by: &["runtime", "sim"],
         sections: Sections::All,
-        reason: "one seeded generator per node, handed down by `runtime`",
+        reason: "each node has one seeded random generator, which `Env` provides",
     },
     NamedBy {
         package: "turmoil*",
         by: &["sim"],
         sections: Sections::All,
-        reason: "the simulation changes what `env` hands in, never the product",
+        reason: "the simulation replaces what `Env` provides and never changes production code",
     },
     NamedBy {
         package: "mad-turmoil",
         by: &["sim"],
         sections: Sections::All,
-        reason: "it takes the process's clock and randomness from the machine",
+        reason: "it overrides the clock and randomness of the whole process",
     },
     NamedBy {
         package: "anyhow",
         by: &["cli", "sim", "chaos", "xtask"],
         sections: Sections::Product,
-        reason: "a caller that must act on an error needs its type",
+        reason: "callers need typed errors in order to handle them",
     },
 ];
 
-/// A crate with nothing but these packages in its closure of normal dependencies.
+/// Restricts the transitive normal dependencies of a deterministic crate to an allowlist.
 pub struct Pure {
-    /// The crate.
+    /// The deterministic crate.
     pub name: &'static str,
-    /// All that it may reach. None has a clock, a random source, a runtime or files and sockets.
+    /// Every package that it may depend on. None of them uses a clock, randomness, an async
+    /// runtime, files or sockets.
     pub allowed: &'static [&'static str],
 }
 
-/// Pure crates: the same log must give the same bytes on every replica.
+/// The crates that must be deterministic, because the same log must produce the same bytes on every
+/// replica.
 pub const PURE: &[Pure] = &[
     Pure {
         name: "domain",
@@ -192,14 +196,14 @@ pub const PURE: &[Pure] = &[
             "bytes",
             "cfg-if",
             "constant_time_eq",
-            "cpufeatures", // asks the processor which instructions it has
+            "cpufeatures", // detects CPU instruction sets
             "domain",
             "equivalent",
-            "hashbrown", // behind indexmap in toml: keeps order of insertion, its hasher shows nowhere
+            "hashbrown", // used by toml through indexmap, which keeps insertion order, so the hasher has no visible effect
             "indexmap",
-            "libc", // behind cpufeatures on ARM alone, where the kernel tells the instructions
+            "libc", // used by cpufeatures only on ARM, where the kernel reports the instruction sets
             "memchr",
-            "mutants", // constants but in the simulation
+            "mutants", // compiles to constants outside the simulation
             "pb",
             "prost",
             "prost-derive",
@@ -210,7 +214,7 @@ pub const PURE: &[Pure] = &[
             "thiserror",
             "thiserror-impl",
             "toml",
-            "toml_datetime", // parses dates, has no clock
+            "toml_datetime", // parses dates but never reads the clock
             "toml_edit",
             "toml_parser",
             "toml_writer",

@@ -1,6 +1,8 @@
-//! xtask: the checks of the house, as `cargo xtask check|fix|tidy|layers`.
-//! Promise: each check lists all its findings and ends with 1 if there is one.
-//! Not here: anything of the product; xtask imports none of our crates.
+//! Repository checks, run as `cargo xtask check|fix|tidy|layers`.
+//!
+//! `tidy` lints the files that `tree` loads, `layers` checks crate dependencies, and `gate` runs
+//! rustfmt and clippy. Each check prints all of its findings and exits with status 1 if there are
+//! any. xtask does not depend on any other workspace crate.
 
 mod finding;
 mod gate;
@@ -17,10 +19,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 const USAGE: &str = "usage: cargo xtask check|fix|tidy|layers
-  check   format, clippy, tidy and layers; writes nothing
-  fix     lets clippy and rustfmt mend what they can
-  tidy    house rules over every file
-  layers  which crate imports which";
+  check   run rustfmt, clippy, tidy and layers without modifying files
+  fix     apply automatic clippy and rustfmt fixes
+  tidy    run the project-specific lints on every file
+  layers  check the dependencies between crates";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -61,7 +63,7 @@ fn layers(root: &Path) -> Result<bool> {
     Ok(finding::report("layers", layers::check(&graph)))
 }
 
-/// The root of the repository that this binary was built from.
+/// Returns the root of the repository that this binary was built from.
 fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
     manifest

@@ -1,18 +1,20 @@
-//! Rust code: one source file, parsed, with the lines of what tidy asks about.
-//! Promise: tokens hold no comment and no text of a literal's meaning, so a word in prose is never code.
-//! Not here: the rules (`tidy`).
+//! Parses a Rust source file into the tokens, functions and names that `tidy` inspects, with line
+//! numbers.
+//!
+//! Comments produce no word tokens and each literal is a single token, so a word in prose is never
+//! mistaken for code.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 
-/// What kind of token; groups are flattened into `Open` and `Close`.
+/// The kind of a token. Bracketed groups are flattened into `Open` and `Close` tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
-    /// A name or keyword.
+    /// An identifier or keyword.
     Word,
-    /// One character of punctuation.
+    /// A single punctuation character.
     Mark,
-    /// A string, number or character.
+    /// A string, number or character literal.
     Literal,
     /// The start of a bracketed group.
     Open,
@@ -20,84 +22,84 @@ pub enum TokenKind {
     Close,
 }
 
-/// One token with its line.
+/// A token and its line number.
 #[derive(Clone, Debug)]
 pub struct Token {
-    /// What kind.
+    /// The kind of token.
     pub kind: TokenKind,
-    /// As written.
+    /// The source text of the token.
     pub text: String,
-    /// Line, from 1.
+    /// The 1-based line number.
     pub line: usize,
 }
 
-/// First and last line of something, both included.
+/// An inclusive range of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lines {
-    /// First line, from 1.
+    /// The first line, 1-based.
     pub first: usize,
-    /// Last line.
+    /// The last line, inclusive.
     pub last: usize,
 }
 
 impl Lines {
-    /// How many lines.
+    /// Returns the number of lines in the range.
     pub fn count(self) -> usize {
         self.last + 1 - self.first
     }
 
-    /// Whether `line` is one of them.
+    /// Returns true if `line` is in the range.
     pub fn hold(self, line: usize) -> bool {
         (self.first..=self.last).contains(&line)
     }
 }
 
-/// The clock that a function's attributes give it.
+/// The kind of clock that a function runs on, according to its test attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clock {
-    /// An async test with `start_paused = true`: a sleep takes no time.
+    /// An async test with `start_paused = true`, in which sleeping takes no real time.
     Paused,
-    /// An async test on real time.
+    /// An async test that runs in real time.
     Running,
-    /// No async test: its callers' clock.
+    /// Not an async test, so the function uses its caller's clock.
     Callers,
 }
 
 /// A function with a body.
 #[derive(Clone, Debug)]
 pub struct Function {
-    /// Its name.
+    /// The function name.
     pub name: String,
-    /// From `fn` to the closing brace.
+    /// The lines from `fn` to the closing brace.
     pub lines: Lines,
-    /// Which clock it runs on, as far as its attributes say.
+    /// The clock that the function runs on, according to its attributes.
     pub clock: Clock,
 }
 
-/// A type or module that the file names.
+/// The name of a type, trait or module that the file declares.
 #[derive(Clone, Debug)]
 pub struct Named {
-    /// The name.
+    /// The declared name.
     pub name: String,
-    /// Line of the name.
+    /// The line of the declaration.
     pub line: usize,
 }
 
-/// One parsed file.
+/// A parsed Rust source file.
 #[derive(Clone, Debug, Default)]
 pub struct RustCode {
     /// All tokens, in order.
     pub tokens: Vec<Token>,
-    /// All functions with a body, nested ones too.
+    /// All functions that have a body, including nested functions.
     pub functions: Vec<Function>,
-    /// The `#[cfg(test)] mod x { .. }` blocks.
+    /// The line ranges of the inline `#[cfg(test)]` modules.
     pub test_modules: Vec<Lines>,
-    /// Types, traits and modules.
+    /// The declared types, traits and modules.
     pub names: Vec<Named>,
 }
 
 impl RustCode {
-    /// Parses one file; the error is (line, message).
+    /// Parses a source file. On failure, returns the line number and the error message.
     pub fn parse(text: &str) -> Result<Self, (usize, String)> {
         let lexed: TokenStream = text.parse().map_err(|error: proc_macro2::LexError| {
             (error.span().start().line, error.to_string())
@@ -110,7 +112,7 @@ impl RustCode {
         Ok(code)
     }
 
-    /// The innermost function around `line`.
+    /// Returns the innermost function that contains `line`.
     pub fn function_at(&self, line: usize) -> Option<&Function> {
         let around = self
             .functions
@@ -119,7 +121,8 @@ impl RustCode {
         around.min_by_key(|function| function.lines.count())
     }
 
-    /// The clock at `line`; a function that tests call has theirs, if they all have the same.
+    /// Returns the clock in effect at `line`. A non-test function counts as paused if all async
+    /// tests in the file are paused.
     pub fn clock_at(&self, line: usize) -> Clock {
         let own = self
             .function_at(line)
@@ -135,12 +138,12 @@ impl RustCode {
         }
     }
 
-    /// Whether `line` lies in a test module of this file.
+    /// Returns true if `line` is inside an inline test module.
     pub fn in_test_module(&self, line: usize) -> bool {
         self.test_modules.iter().any(|lines| lines.hold(line))
     }
 
-    /// Lines at which the texts in `pattern` follow one another.
+    /// Returns the lines on which the token sequence `pattern` starts.
     pub fn lines_of(&self, pattern: &[&str]) -> Vec<usize> {
         let same = |window: &&[Token]| {
             window
@@ -265,7 +268,7 @@ fn brackets(delimiter: Delimiter) -> (&'static str, &'static str) {
     }
 }
 
-/// Reads `#[tokio::test(start_paused = true)]` and its like.
+/// Determines a function's clock from attributes such as `#[tokio::test(start_paused = true)]`.
 fn clock_of(attrs: &[syn::Attribute]) -> Clock {
     let mut async_tests = attrs.iter().filter(|attr| {
         let segments = &attr.path().segments;

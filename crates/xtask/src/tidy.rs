@@ -1,6 +1,8 @@
-//! Tidy: the house rules that a tool can check, over every text file of the repository.
-//! Promise: lists all findings, not the first; reads only what it is given.
-//! Not here: which crate may import which (`layers`); what clippy, rustfmt, buf and cargo-deny check.
+//! Project-specific lints that run over every text file in the repository.
+//!
+//! Reports all findings instead of stopping at the first, and reads only the tree that it is given.
+//! Crate dependencies are checked by `layers`. Rules that clippy, rustfmt, buf or cargo-deny
+//! enforce are not repeated here.
 
 mod calls;
 mod links;
@@ -16,7 +18,7 @@ use crate::finding::Finding;
 use crate::rust_code::RustCode;
 use crate::tree::{TextFile, Tree};
 
-/// Every finding in the tree.
+/// Runs every lint on `tree` and returns the sorted findings.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = shape::file_names(tree);
     for file in tree.files() {
@@ -51,7 +53,7 @@ fn check_rust(file: &TextFile, findings: &mut Vec<Finding>) {
     findings.extend(waivers::apply(file, found));
 }
 
-/// Whether all of a file is test code, by its place or name.
+/// Returns true if the path marks the whole file as test or benchmark code.
 fn is_test_file(path: &str) -> bool {
     let folder =
         |name: &str| path.starts_with(&format!("{name}/")) || path.contains(&format!("/{name}/"));
@@ -62,7 +64,7 @@ fn is_test_file(path: &str) -> bool {
 mod fixture {
     use super::*;
 
-    /// What tidy finds in one file, as (line, rule).
+    /// Runs tidy on a single file and returns the findings as (line, rule).
     pub fn found(path: &str, text: &str) -> Vec<(usize, &'static str)> {
         let findings = check(&Tree::of(&[(path, text)]));
         findings
@@ -71,7 +73,8 @@ mod fixture {
             .collect()
     }
 
-    /// What tidy finds in a Rust file that starts with a good header.
+    /// Prepends a valid module header to `code`, runs tidy on it, and returns the findings as
+    /// (line, rule).
     pub fn found_in_code(path: &str, code: &str) -> Vec<(usize, &'static str)> {
         found(path, &format!("//! Owns the fixture.\n{code}"))
     }

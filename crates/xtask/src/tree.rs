@@ -1,6 +1,7 @@
-//! The tree: the files of the repository, as text in memory.
-//! Promise: every check sees the same sorted list, whether it came from git, a folder or a test.
-//! Not here: what the files must look like (`tidy`).
+//! Loads the repository's files into memory for `tidy`.
+//!
+//! Every check sees the same sorted list of files, whether it came from git, a directory walk or a
+//! test.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,19 +10,19 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-/// Folders that a walk without git leaves out: build output and fetched tools.
+/// Directories to skip when git is unavailable: build output and downloaded tools.
 const SKIPPED: &[&str] = &[".git", "target", "node_modules", "data"];
 
-/// One text file.
+/// A text file and its contents.
 #[derive(Clone, Debug)]
 pub struct TextFile {
-    /// Path from the root, with `/` between its parts.
+    /// The path relative to the repository root, with `/` separators.
     pub path: String,
-    /// The whole text.
+    /// The contents of the file.
     pub text: String,
 }
 
-/// The files of a repository. Those that are not UTF-8 are known by name only.
+/// The files of a repository. For files that are not UTF-8, only the path is stored.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
     files: Vec<TextFile>,
@@ -29,7 +30,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Reads the repository under `root`: what git tracks or would track, else all files.
+    /// Loads the tracked and non-ignored files under `root`. Without git, walks the directory
+    /// instead.
     pub fn read(root: &Path) -> Result<Self> {
         let names = match git_names(root) {
             Some(names) => names,
@@ -39,7 +41,7 @@ impl Tree {
         for name in names {
             let path = root.join(&name);
             if !path.is_file() {
-                continue; // removed from the work tree, not yet from the index
+                continue; // deleted from the working tree but still in the index
             }
             let bytes = fs::read(&path).with_context(|| format!("cannot read {name}"))?;
             tree.names.insert(name.clone());
@@ -50,7 +52,7 @@ impl Tree {
         Ok(tree)
     }
 
-    /// A made-up tree of (path, text) pairs.
+    /// Builds a test tree from (path, text) pairs.
     #[cfg(test)]
     pub fn of(pairs: &[(&str, &str)]) -> Self {
         let file = |(path, text): &(&str, &str)| TextFile {
@@ -63,24 +65,24 @@ impl Tree {
         }
     }
 
-    /// All text files, in order of path.
+    /// Returns all text files, sorted by path.
     pub fn files(&self) -> &[TextFile] {
         &self.files
     }
 
-    /// The text files whose name ends in `.{extension}`.
+    /// Returns the text files with the given extension.
     pub fn with_extension<'a>(&'a self, extension: &'a str) -> impl Iterator<Item = &'a TextFile> {
         self.files
             .iter()
             .filter(move |file| extension_of(&file.path) == extension)
     }
 
-    /// The text file at `path`.
+    /// Returns the text file at `path`, if there is one.
     pub fn file(&self, path: &str) -> Option<&TextFile> {
         self.files.iter().find(|file| file.path == path)
     }
 
-    /// Whether `path` is a file or a folder of the tree.
+    /// Returns true if `path` is a file or directory in the tree.
     pub fn holds(&self, path: &str) -> bool {
         let folder = format!("{path}/");
         path.is_empty()
@@ -89,19 +91,20 @@ impl Tree {
     }
 }
 
-/// What follows the last dot of the file's name; empty when there is none.
+/// Returns the extension of the file name, or an empty string if it has none.
 pub fn extension_of(path: &str) -> &str {
     file_name(path)
         .rsplit_once('.')
         .map_or("", |(_, extension)| extension)
 }
 
-/// The last part of a path.
+/// Returns the last component of `path`.
 pub fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// What git tracks, and new files that it does not ignore; `None` without git or a git folder.
+/// Lists the tracked files and the untracked files that are not ignored. Returns `None` if git is
+/// unavailable or `root` is not in a repository.
 fn git_names(root: &Path) -> Option<BTreeSet<String>> {
     let listing = [
         "ls-files",
@@ -160,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_git_the_folder_is_walked_and_build_output_left_out() {
+    fn directory_walk_skips_build_output() {
         let folder = tempfile::tempdir().unwrap();
         for (path, text) in [
             ("crates/a/src/lib.rs", "//! A."),
@@ -178,14 +181,14 @@ mod tests {
         assert_eq!(paths, ["crates/a/src/lib.rs"]);
         assert!(
             tree.holds("picture.png"),
-            "a file that is not text is known by name"
+            "binary files are listed by path"
         );
-        assert!(tree.holds("crates/a"), "a folder counts");
+        assert!(tree.holds("crates/a"), "directories are part of the tree");
         assert!(!tree.holds("crates/b"));
     }
 
     #[test]
-    fn an_extension_is_read_from_the_name_alone() {
+    fn extension_comes_from_file_name_only() {
         assert_eq!(extension_of("a.b/run"), "");
         assert_eq!(extension_of("a/x.rs"), "rs");
     }

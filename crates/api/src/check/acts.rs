@@ -1,6 +1,7 @@
-//! Acts of agents, in a stream or alone.
-//! Promise: see `check`; an act that passes names its offer or conversation well.
-//! Not here: whose agent and session they carry (`edge::work`, `owner`).
+//! Stateless validation of agent actions, whether sent on a stream or as unary calls.
+//!
+//! An action that passes has a well-formed offer or conversation ID. Its agent and session are
+//! checked later, in `edge::agent_stream` and `leader`.
 
 use domain::ids::CellId;
 use pb::api::v1::work_request::Request;
@@ -10,22 +11,22 @@ use super::{bytes, conversation, name, name_or_empty, offer, request_id, text};
 use crate::errors::field_invalid;
 use crate::limits;
 
-/// What an act says about itself, whichever it is.
+/// The fields that all kinds of agent action have in common.
 #[derive(Debug, Default)]
 pub struct Act<'a> {
-    /// Its request id, empty where the act has none.
+    /// The idempotency key, or empty if this kind of action has none.
     pub request_id: &'a str,
-    /// Who acts, as the act says.
+    /// The agent named in the action.
     pub agent: &'a str,
-    /// Its conversation, empty where the act has none.
+    /// The conversation ID, or empty if this kind of action has none.
     pub conversation_id: &'a str,
-    /// Its offer, empty where the act has none.
+    /// The offer ID, or empty if this kind of action has none.
     pub offer_id: &'a str,
-    /// The text that would be lost by a refusal.
+    /// The text that the agent wrote. It is returned with a refusal so that it is not lost.
     pub draft: &'a str,
 }
 
-/// Takes from an act what each of them says.
+/// Extracts the common fields from an agent action.
 pub fn described(request: &Request) -> Act<'_> {
     macro_rules! of {
         ($act:expr, agent $(, $field:ident)*) => {
@@ -61,7 +62,8 @@ pub fn described(request: &Request) -> Act<'_> {
     }
 }
 
-/// The cell that judges an act: that of its conversation or its offer; `None` where it is the agent's own.
+/// Returns the cell that handles an action: the cell of its conversation or offer. Returns `None`
+/// if the action has neither and goes to the agent's home cell.
 pub fn judged_by(request: &Request) -> Option<CellId> {
     let said = described(request);
     let of_conversation = conversation(said.conversation_id).map(|id| id.cell);
@@ -70,7 +72,7 @@ pub fn judged_by(request: &Request) -> Option<CellId> {
         .ok()
 }
 
-/// Checks an act; its agent may be empty here.
+/// Validates an agent action. The `agent` field may be empty, except in a login.
 pub fn act(request: &Request) -> Result<(), Refusal> {
     let said = described(request);
     if !matches!(
@@ -102,7 +104,7 @@ pub fn act(request: &Request) -> Result<(), Refusal> {
         }
         Request::SetIntent(act) => match &act.intent {
             Some(intent) => chosen(intent),
-            None => Err(field_invalid("intent", "is empty")),
+            None => Err(field_invalid("intent", "is required")),
         },
         Request::SetNextStatus(act) => act.intent.as_ref().map_or(Ok(()), chosen),
         Request::LogOut(act) => name_or_empty("device_id", &act.device_id),
@@ -122,7 +124,7 @@ fn transfer(act: &pb::api::v1::TransferConversationRequest) -> Result<(), Refusa
     match &act.target {
         Some(Target::ToAgent(agent)) => name("to_agent", agent),
         Some(Target::ToQueue(queue)) => name("to_queue", queue),
-        None => Err(field_invalid("target", "is empty")),
+        None => Err(field_invalid("target", "is required: set to_agent or to_queue")),
     }
 }
 

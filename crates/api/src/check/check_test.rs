@@ -1,4 +1,4 @@
-//! Claims about the stateless checks.
+//! Tests for stateless request validation.
 
 use pb::api::v1::work_request::Request;
 use pb::api::v1::{
@@ -33,7 +33,7 @@ fn an_open() -> OpenRequest {
 }
 
 #[test]
-fn what_is_named_in_the_group_that_is_no_cell_does_not_exist() {
+fn ids_in_the_control_group_are_not_found() {
     let id = conversation("c0-5");
     assert_eq!(refused(id).0, ErrorReason::ConversationNotFound);
     assert_eq!(refused(offer("o0-1-1")).0, ErrorReason::OfferNotFound);
@@ -58,7 +58,7 @@ fn a_message_over_64_kib_is_refused_with_its_size_and_the_limit() {
 }
 
 #[test]
-fn a_missing_or_malformed_request_id_is_refused_by_name() {
+fn missing_or_malformed_request_id_names_the_field() {
     for id in ["", "a b", "\u{e4}", &"x".repeat(37)] {
         let request = SendRequest {
             request_id: id.into(),
@@ -74,7 +74,7 @@ fn a_missing_or_malformed_request_id_is_refused_by_name() {
 }
 
 #[test]
-fn an_open_needs_account_and_customer_and_bounded_topics() {
+fn open_requires_account_and_customer_and_limits_topics() {
     assert_eq!(customer::open(&an_open()), Ok(()));
     let unnamed = OpenRequest {
         customer: String::new(),
@@ -118,7 +118,7 @@ fn a_score_outside_1_to_5_is_refused() {
 }
 
 #[test]
-fn ids_that_do_not_parse_are_refused_by_name() {
+fn malformed_ids_name_the_field() {
     assert_eq!(
         refused(conversation("17")),
         (ErrorReason::FieldInvalid, "conversation_id".into())
@@ -135,7 +135,7 @@ fn ids_that_do_not_parse_are_refused_by_name() {
 }
 
 #[test]
-fn an_act_gives_back_the_text_that_a_refusal_would_lose() {
+fn action_fields_include_the_draft_text() {
     let reply = ReplyRequest {
         request_id: "r1".into(),
         text: "hello".into(),
@@ -145,7 +145,7 @@ fn an_act_gives_back_the_text_that_a_refusal_would_lose() {
 }
 
 #[test]
-fn an_act_of_a_supervisor_says_who_and_why() {
+fn supervisor_action_requires_supervisor_name() {
     use ErrorReason::FieldInvalid;
     let pause = PauseQueueRequest {
         queue: "sales".into(),
@@ -177,7 +177,7 @@ macro_rules! act {
 
 type Act = (&'static str, Result<(), Refusal>);
 
-/// Every act on a conversation, with this reason.
+/// Validates every supervisor action on a conversation, using the given reason.
 fn on_conversations(reason: &str) -> [Act; 5] {
     use pb::api::v1::floor_service_transfer_conversation_request::Target;
     use pb::api::v1::{
@@ -234,7 +234,7 @@ fn on_conversations(reason: &str) -> [Act; 5] {
     ]
 }
 
-/// Every other act that stands in a record, with this reason.
+/// Validates every other audited action, using the given reason.
 fn on_others(reason: &str) -> [Act; 6] {
     let intent = |ready| {
         let reason = if ready { "" } else { "tea" }.to_owned();
@@ -260,7 +260,7 @@ fn on_others(reason: &str) -> [Act; 6] {
             }
         ),
         act!(
-            "set group",
+            "reassign agent",
             staff::set_agent_group,
             reason,
             SetAgentGroupRequest {
@@ -297,7 +297,7 @@ fn acts_because(reason: &str) -> impl Iterator<Item = Act> {
 }
 
 #[test]
-fn no_act_of_a_supervisor_or_an_operator_is_taken_without_words_for_why() {
+fn supervisor_and_operator_actions_require_a_reason() {
     for (name, taken) in acts_because("it has to be") {
         assert_eq!(taken, Ok(()), "{name}");
     }
@@ -305,13 +305,13 @@ fn no_act_of_a_supervisor_or_an_operator_is_taken_without_words_for_why() {
         for (name, taken) in acts_because(wordless) {
             let told = refused(taken);
             let expected = (ErrorReason::FieldInvalid, "reason".to_owned());
-            assert_eq!(told, expected, "{name} because of {wordless:?}");
+            assert_eq!(told, expected, "{name} with reason {wordless:?}");
         }
     }
 }
 
 #[test]
-fn a_pool_that_there_is_not_is_refused_at_the_edge_with_those_that_there_are() {
+fn unknown_pool_is_refused_with_the_valid_pools() {
     let moved = |pool: &str| {
         staff::set_agent_group(&SetAgentGroupRequest {
             agent: "ana".into(),
@@ -325,12 +325,12 @@ fn a_pool_that_there_is_not_is_refused_at_the_edge_with_those_that_there_are() {
     assert_eq!(moved("reserve"), Ok(()));
     assert_eq!(
         moved("spare").unwrap_err().message,
-        "pool is none of floor, reserve, back-office, outsourcer"
+        "pool must be one of frontline, reserve, back-office, outsourcer"
     );
 }
 
 #[test]
-fn a_supervisor_sets_an_intent_and_passes_on_to_somebody() {
+fn set_status_requires_status_and_transfer_requires_target() {
     use ErrorReason::FieldInvalid;
     let set = SetAgentIntentRequest {
         agent: "ana".into(),

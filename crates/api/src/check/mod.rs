@@ -1,6 +1,7 @@
-//! What can be said about a request without any state.
-//! Promise: cheap; whatever passes has ids that parse and fields within their bounds.
-//! Not here: whether what the ids name exists (`domain`).
+//! Stateless request validation.
+//!
+//! These checks are cheap. A request that passes has IDs that parse and fields within their limits.
+//! The ACD checks whether the things that the IDs refer to exist.
 
 mod acts;
 mod customer;
@@ -18,10 +19,11 @@ use crate::limits;
 pub use acts::{act, described, judged_by};
 pub use customer::{close, open, rate, send};
 
-/// Bytes of a conversation's topic, and of an attribute with its value, as archives keep them.
+/// Maximum length in bytes of a topic, or of an attribute with its value, as stored in the archive.
 const TOPIC_BYTES_MAX: usize = 256;
 
-/// A request id is there and well formed.
+/// Validates that a request ID is present, within the length limit, and printable ASCII without
+/// spaces.
 pub fn request_id(text: &str) -> Result<(), Refusal> {
     let wrong = if text.is_empty() {
         Some(IdError::Empty)
@@ -37,13 +39,15 @@ pub fn request_id(text: &str) -> Result<(), Refusal> {
     wrong.map_or(Ok(()), |wrong| Err(field_invalid("request_id", wrong)))
 }
 
-/// A request id, parsed.
+/// Parses a request ID.
 pub fn parsed_request_id(text: &str) -> Result<RequestId, Refusal> {
     RequestId::new(text).map_err(|wrong| field_invalid("request_id", wrong))
 }
 
-/// A conversation's id, parsed. One of the control group, which has none, would be asked there: no cell would
-/// say that it is unknown.
+/// Parses a conversation ID.
+///
+/// An ID in the control group is refused as not found. The control group has no conversations, and
+/// the request would otherwise be routed there, where no cell could report the ID as unknown.
 pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
     let id: ConversationId = text
         .parse()
@@ -55,7 +59,7 @@ pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
     Ok(id)
 }
 
-/// An offer's id, parsed; likewise.
+/// Parses an offer ID. An ID in the control group is refused as not found.
 pub fn offer(text: &str) -> Result<OfferId, Refusal> {
     let id: OfferId = text
         .parse()
@@ -66,7 +70,7 @@ pub fn offer(text: &str) -> Result<OfferId, Refusal> {
     Ok(id)
 }
 
-/// A name: 1 to 128 bytes without control characters.
+/// Validates a name: 1 to 128 bytes without control characters.
 pub fn name(field: &'static str, text: &str) -> Result<(), Refusal> {
     if text.is_empty() {
         Err(field_invalid(field, IdError::Empty))
@@ -75,7 +79,7 @@ pub fn name(field: &'static str, text: &str) -> Result<(), Refusal> {
     }
 }
 
-/// A name that may be left out.
+/// Validates an optional name: at most 128 bytes without control characters.
 pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
     bytes(field, text, limits::SHORT_BYTES_MAX)?;
     if text.chars().any(char::is_control) {
@@ -85,17 +89,18 @@ pub fn name_or_empty(field: &'static str, text: &str) -> Result<(), Refusal> {
     }
 }
 
-/// By what ended conversations are summed up. A topic is longer than a name, and so is an attribute with its value.
+/// Validates the grouping and name filter of a report request. A topic, or an attribute with its
+/// value, may be longer than other names.
 pub fn report(request: &GetReportRequest) -> Result<(), Refusal> {
     let by = ReportBy::try_from(request.by);
-    let by = by.map_err(|_| field_invalid("by", "it is none that this node knows"))?;
+    let by = by.map_err(|_| field_invalid("by", "is not a report grouping that this node supports"))?;
     match by {
         ReportBy::Topic | ReportBy::Attribute => bytes("name", &request.name, TOPIC_BYTES_MAX),
         _ => name_or_empty("name", &request.name),
     }
 }
 
-/// A text of at most `limit` bytes.
+/// Validates that `text` has at most `limit` bytes.
 pub fn bytes(field: &'static str, text: &str, limit: usize) -> Result<(), Refusal> {
     if text.len() <= limit {
         return Ok(());
@@ -105,7 +110,7 @@ pub fn bytes(field: &'static str, text: &str, limit: usize) -> Result<(), Refusa
         .with("bytes", text.len()))
 }
 
-/// The text of a message: not empty, at most 64 KiB.
+/// Validates message text: not empty and at most 64 KiB.
 pub fn text(text: &str) -> Result<(), Refusal> {
     if text.is_empty() {
         Err(message_empty())
@@ -114,7 +119,7 @@ pub fn text(text: &str) -> Result<(), Refusal> {
     }
 }
 
-/// The text of a message that may be left out.
+/// Validates optional message text: at most 64 KiB.
 pub fn text_or_empty(text: &str) -> Result<(), Refusal> {
     if text.len() <= limits::TEXT_BYTES_MAX {
         return Ok(());

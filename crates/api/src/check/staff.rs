@@ -1,6 +1,7 @@
-//! Supervisors' acts.
-//! Promise: see `check`; every act says who does it and why.
-//! Not here: whether the supervisor may (`domain`).
+//! Stateless validation of supervisor actions.
+//!
+//! Every action must name the supervisor and give a reason. The ACD decides whether the action is
+//! allowed.
 
 use domain::cell::command::GROUP_SKILLS_MAX;
 use domain::ids::{ConversationId, IdError};
@@ -16,14 +17,14 @@ use super::{bytes, conversation, name, name_or_empty, request_id};
 use crate::errors::field_invalid;
 use crate::limits;
 
-/// Who does it, under which id, and why.
+/// Validates the fields that every supervisor action has: request ID, supervisor and reason.
 fn act(id: &str, staff: &str, reason: &str) -> Result<(), Refusal> {
     request_id(id)?;
     name("staff", staff)?;
     why(reason)
 }
 
-/// The reason of an act, which stands in the record beside who did it: more than blanks.
+/// Validates the reason that is recorded with an action for auditing. It must not be blank.
 pub fn why(reason: &str) -> Result<(), Refusal> {
     bytes("reason", reason, limits::CLOSE_REASON_BYTES_MAX)?;
     if reason.trim().is_empty() {
@@ -32,13 +33,13 @@ pub fn why(reason: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Ends a conversation.
+/// Validates a request to end a conversation and returns the conversation ID.
 pub fn end(request: &EndConversationRequest) -> Result<ConversationId, Refusal> {
     act(&request.request_id, &request.staff, &request.reason)?;
     conversation(&request.conversation_id)
 }
 
-/// Passes a conversation on.
+/// Validates a request to transfer a conversation and returns the conversation ID.
 pub fn transfer(
     request: &FloorServiceTransferConversationRequest,
 ) -> Result<ConversationId, Refusal> {
@@ -52,26 +53,27 @@ pub fn transfer(
     conversation(&request.conversation_id)
 }
 
-/// Takes a conversation from its agent.
+/// Validates a request to requeue an assigned conversation and returns the conversation ID.
 pub fn requeue(request: &RequeueConversationRequest) -> Result<ConversationId, Refusal> {
     act(&request.request_id, &request.staff, &request.reason)?;
     conversation(&request.conversation_id)
 }
 
-/// Names the agent for waiting work.
+/// Validates a request to assign a waiting conversation to an agent and returns the conversation
+/// ID.
 pub fn assign(request: &AssignConversationRequest) -> Result<ConversationId, Refusal> {
     act(&request.request_id, &request.staff, &request.reason)?;
     name("agent", &request.agent)?;
     conversation(&request.conversation_id)
 }
 
-/// Puts back what was set aside.
+/// Validates a request to take a conversation out of quarantine and returns the conversation ID.
 pub fn release(request: &ReleaseConversationRequest) -> Result<ConversationId, Refusal> {
     act(&request.request_id, &request.staff, &request.reason)?;
     conversation(&request.conversation_id)
 }
 
-/// Sets an agent's intent.
+/// Validates a request to set an agent's status.
 pub fn set_agent_intent(request: &SetAgentIntentRequest) -> Result<(), Refusal> {
     name("agent", &request.agent)?;
     let intent = request.intent.as_ref();
@@ -80,43 +82,43 @@ pub fn set_agent_intent(request: &SetAgentIntentRequest) -> Result<(), Refusal> 
     act(&request.request_id, &request.staff, &request.reason)
 }
 
-/// Puts an agent into another group.
+/// Validates a request to change an agent's team, pool or skills.
 pub fn set_agent_group(request: &SetAgentGroupRequest) -> Result<(), Refusal> {
     name("agent", &request.agent)?;
     name_or_empty("team", &request.team)?;
     pool(&request.pool)?;
     if request.skills.len() > GROUP_SKILLS_MAX {
-        let problem = format!("has more than {GROUP_SKILLS_MAX} entries");
+        let problem = format!("must have at most {GROUP_SKILLS_MAX} entries");
         return Err(field_invalid("skills", problem));
     }
     for (skill, level) in &request.skills {
         name("skills", skill)?;
         if *level > u32::from(LEVEL_MAX.0) {
-            let problem = format!("has levels up to {}", LEVEL_MAX.0);
+            let problem = format!("must not have a level above {}", LEVEL_MAX.0);
             return Err(field_invalid("skills", problem));
         }
     }
     act(&request.request_id, &request.staff, &request.reason)
 }
 
-/// The pool of a word; none where nothing is said.
+/// Parses a pool name. Returns `None` if the name is empty.
 pub(crate) fn pool(word: &str) -> Result<Option<Pool>, Refusal> {
     match Pool::of_word(word) {
         None if !word.is_empty() => {
             let known = Pool::WORDS.map(|(word, _)| word).join(", ");
-            Err(field_invalid("pool", format!("is none of {known}")))
+            Err(field_invalid("pool", format!("must be one of {known}")))
         }
         pool => Ok(pool),
     }
 }
 
-/// Pauses a queue.
+/// Validates a request to pause a queue.
 pub fn pause(request: &PauseQueueRequest) -> Result<(), Refusal> {
     name("queue", &request.queue)?;
     act(&request.request_id, &request.staff, &request.reason)
 }
 
-/// Lets a queue go on.
+/// Validates a request to resume a paused queue.
 pub fn resume(request: &ResumeQueueRequest) -> Result<(), Refusal> {
     name("queue", &request.queue)?;
     act(&request.request_id, &request.staff, &request.reason)

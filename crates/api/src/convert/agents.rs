@@ -1,6 +1,7 @@
-//! Agents who are logged in, as a floor stream shows them.
-//! Promise: each once, by name, with what all cells have counted of the agent.
-//! Not here: one agent with profile and reasons (`summaries`).
+//! Per-agent rows of the real-time statistics.
+//!
+//! Each logged-in agent appears once, sorted by name, with counts summed over all cells. The
+//! detailed view of a single agent is in `summaries`.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use pb::api::v1::{AgentAttendance, AgentFloor};
 use super::Moment;
 use super::figures::occupancy;
 
-/// What a cell knows of every agent: one who is logged in to another cell may have worked for this one.
+/// Returns a row for every agent that the cell knows. Agents who are logged in to another cell are
+/// included because they may have handled this cell's conversations.
 pub(crate) fn agent_floors(state: Moment<'_>) -> Vec<AgentFloor> {
     let agents = state.agents();
     agents.map(|agent| agent_floor(state, agent)).collect()
@@ -48,8 +50,8 @@ fn attendance(attendance: Option<Attendance>) -> AgentAttendance {
     }
 }
 
-/// Rows of several cells as one for each agent who is there. The cell of the login knows how the agent stands; waiting customers
-/// and work are those of all cells.
+/// Merges rows from several cells into one row per logged-in agent. Availability comes from the
+/// cell where the agent is logged in. Waiting customers and work time are summed over all cells.
 pub(super) fn merged_agents(rows: impl IntoIterator<Item = AgentFloor>) -> Vec<AgentFloor> {
     let mut agents: BTreeMap<String, AgentFloor> = BTreeMap::new();
     for row in rows {
@@ -79,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_is_shown_as_at_home_with_the_work_for_all_cells_and_who_is_away_is_not() {
+    fn merge_sums_work_across_cells_and_omits_logged_out_agents() {
         let row = |agent: &str, attendance: AgentAttendance, worked_ms| AgentFloor {
             agent: agent.to_owned(),
             attendance: attendance.into(),

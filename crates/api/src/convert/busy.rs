@@ -1,7 +1,8 @@
-//! How busy agents were on days that were, for a report.
-//! Promise: of an agent, of those who sit at a site, and of those who may serve a queue by the plan in force; each minute once,
-//! by the cell in which the agent was logged in.
-//! Not here: what ended on these days (`ports::Archive`), how busy agents are now (`figures`).
+//! Historical agent occupancy for reports.
+//!
+//! Occupancy is reported by agent, by site, or by queue (for the agents eligible under the active
+//! routing configuration). Each minute is counted once, by the cell where the agent was logged in.
+//! Conversation totals come from `ports::Archive`, and current occupancy from `kpis`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use ports::ReportQuery;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Rows that say nothing but how busy agents were: day by day for one name, else each name with its days together.
+/// Returns report rows that contain only occupancy: one row per day if the query names a single
+/// subject, otherwise one row per name, summed over all days.
 pub(crate) fn busy_rows(state: &State, query: &ReportQuery) -> Vec<ReportRow> {
     let mut sums: BTreeMap<(u64, String), PastOccupancy> = BTreeMap::new();
     for agent in state.agents().filter(|agent| !agent.busy.is_empty()) {
@@ -41,7 +43,7 @@ pub(crate) fn busy_rows(state: &State, query: &ReportQuery) -> Vec<ReportRow> {
     rows.collect()
 }
 
-/// What an agent's time counts for.
+/// Returns the names of the report rows that an agent's time counts toward.
 fn names(state: &State, agent: &Agent, by: ReportBy) -> Vec<String> {
     match by {
         ReportBy::Agent => vec![agent.name.to_string()],
@@ -55,7 +57,7 @@ fn names(state: &State, agent: &Agent, by: ReportBy) -> Vec<String> {
     }
 }
 
-/// Both together.
+/// Adds two optional occupancy totals.
 pub(super) fn joint(
     ours: Option<PastOccupancy>,
     theirs: Option<PastOccupancy>,

@@ -1,6 +1,7 @@
-//! Requests to commands of the cell.
-//! Promise: the same request gives the same command, so that a repeat is recognised.
-//! Not here: acts without a log entry: heartbeats and markers (`owner`).
+//! Converts customer and agent requests into ACD commands.
+//!
+//! The same request always produces the same command, so the ACD can recognize a retry. Heartbeats
+//! and indicators are not logged; `leader` handles them directly.
 
 use std::str::FromStr;
 
@@ -22,7 +23,7 @@ use pb::api::v1::{
 use crate::check;
 use crate::errors::field_invalid;
 
-/// Reads a name.
+/// Parses a required name, reporting errors against `field`.
 pub(super) fn parsed<T: FromStr<Err = IdError>>(
     field: &'static str,
     text: &str,
@@ -30,7 +31,7 @@ pub(super) fn parsed<T: FromStr<Err = IdError>>(
     text.parse().map_err(|wrong| field_invalid(field, wrong))
 }
 
-/// Reads a name that may be left out.
+/// Parses an optional name. Returns `None` if `text` is empty.
 fn optional<T: FromStr<Err = IdError>>(
     field: &'static str,
     text: &str,
@@ -42,7 +43,7 @@ fn optional<T: FromStr<Err = IdError>>(
     }
 }
 
-/// Reads an agent's name.
+/// Parses an agent name.
 pub fn agent_name(text: &str) -> Result<AgentId, Refusal> {
     parsed("agent", text)
 }
@@ -52,7 +53,8 @@ fn instance(device_id: &str, counter: u64) -> Result<Option<Instance>, Refusal> 
     Ok(device.map(|device| Instance { device, counter }))
 }
 
-/// Opens a conversation at the edge of `site`.
+/// Builds the command that opens a conversation. `site` is the site of the edge that received the
+/// request.
 pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
     check::open(&request)?;
     let said = request.attributes.iter().map(attribute);
@@ -93,7 +95,7 @@ fn attribute(said: &pb::api::v1::CustomerAttribute) -> Result<CustomerAttribute,
     })
 }
 
-/// Stores a message of the customer in `conversation`.
+/// Builds the command that adds a customer message to `conversation`.
 pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Command, Refusal> {
     check::text(&request.text)?;
     Ok(Command::Send(Send {
@@ -106,7 +108,7 @@ pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Comma
     }))
 }
 
-/// The customer ends.
+/// Builds the command for a customer closing a conversation.
 pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
     check::close(&request)?;
     Ok(Command::Close(Close {
@@ -118,7 +120,7 @@ pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// A supervisor ends.
+/// Builds the command for a supervisor ending a conversation.
 pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Close(Close {
         conversation: check::conversation(&request.conversation_id)?,
@@ -131,7 +133,7 @@ pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// The customer rates.
+/// Builds the command for a customer rating a conversation.
 pub fn rate(request: RateRequest) -> Result<Command, Refusal> {
     check::rate(&request)?;
     Ok(Command::Rate(Rate {
@@ -142,7 +144,8 @@ pub fn rate(request: RateRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// An agent's device asks for a session at the edge of `site`.
+/// Builds the command that logs in an agent's device. `site` is the site of the edge that received
+/// the request.
 pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
     Ok(LogIn {
         agent: agent_name(&request.agent)?,
@@ -159,12 +162,12 @@ pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
     })
 }
 
-/// Whose act it is: the stream's own agent and session, or what a unary act says.
+/// The agent performing an action, taken from the stream or, for a unary call, from the request.
 #[derive(Debug, Clone)]
 pub struct Whose {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The login that is taken where an act names none.
+    /// The session to use if the action does not specify one.
     pub session: Session,
 }
 
@@ -194,8 +197,10 @@ impl Whose {
     }
 }
 
-/// An act as a command; `None` for acts that are no entries: heartbeats, markers. `present` is the
-/// agent's intent, which takes an earlier next status back.
+/// Converts an agent action into a command. Returns `None` for heartbeats and indicators, which are
+/// not logged.
+///
+/// `current_status` returns the agent's current status. It is used to cancel a pending next status.
 pub fn act(
     request: &Request,
     whose: &Whose,
@@ -206,7 +211,7 @@ pub fn act(
         Request::Hello(_) => {
             return Err(field_invalid(
                 "request",
-                "is a login where an act was expected",
+                "must be an agent action, not a login",
             ));
         }
         Request::Heartbeat(_) | Request::Mark(_) => return Ok(None),
@@ -235,7 +240,7 @@ pub fn act(
     Ok(Some(command))
 }
 
-/// An answer to an offer.
+/// Converts an action on an offer: accept, decline or acknowledge.
 fn offer_act(request: &Request, whose: &Whose) -> Result<Command, Refusal> {
     let command = match request {
         Request::Accept(act) => Command::Accept(Accept {
@@ -249,12 +254,12 @@ fn offer_act(request: &Request, whose: &Whose) -> Result<Command, Refusal> {
             reason: act.reason.clone(),
         }),
         Request::OfferShown(act) => Command::OfferShown(whose.offer(act.session, &act.offer_id)?),
-        _ => return Err(field_invalid("request", "is no answer to an offer")),
+        _ => return Err(field_invalid("request", "is not an action on an offer")),
     };
     Ok(command)
 }
 
-/// An act of the owner in a conversation.
+/// Converts an action by the assignee on a conversation.
 fn conversation_act(request: &Request, whose: &Whose) -> Result<Command, Refusal> {
     macro_rules! owner_act {
         ($kind:ident, $act:expr) => {
@@ -291,7 +296,7 @@ fn conversation_act(request: &Request, whose: &Whose) -> Result<Command, Refusal
             reason: act.reason.clone(),
             wrap_up: act.wrap_up,
         }),
-        _ => return Err(field_invalid("request", "is no act in a conversation")),
+        _ => return Err(field_invalid("request", "is not an action on a conversation")),
     };
     Ok(command)
 }
@@ -335,7 +340,7 @@ fn chosen(
     })
 }
 
-/// What an agent chose; nothing said is not ready.
+/// Converts an agent status. A missing status means not ready.
 pub(super) fn intent(intent: Option<&pb::api::v1::Intent>) -> Intent {
     match intent {
         Some(intent) if intent.ready => Intent::Ready,

@@ -1,6 +1,7 @@
-//! Why a conversation waits and why an agent has no work, as supervisors read it.
-//! Promise: every time is a span at the moment of reading; bounded by the domain's bounds.
-//! Not here: finding the reasons (`domain`), sentences (`cli`).
+//! Builds the responses that explain why a conversation is waiting or an agent is idle.
+//!
+//! Durations are relative to the time of the read, and list sizes are bounded by the ACD's limits.
+//! The ACD determines the causes and the CLI turns them into sentences.
 
 use domain::cell::conversation::{Conversation, Phase};
 use domain::cell::explain::{IdleCause, Standing, WaitCause, Work, WorkWhy};
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::limits;
 
-/// Why a conversation waits, and why it went where it went.
+/// Explains why a conversation is waiting and lists its routing decisions.
 pub(crate) fn explain_conversation(
     state: Moment<'_>,
     found: &Conversation,
@@ -48,7 +49,8 @@ pub(crate) fn explain_conversation(
         let agents = waits.agents.iter();
         explained.agents = agents.map(|standing| verdict(state, standing)).collect();
         explained.agents_more = waits.agents_more;
-        // What is due already holds from the next entry on.
+        // An overflow step that is already due takes effect with the next log entry, so report at
+        // least 1 ms.
         explained.widens_in_ms = waits
             .widens_at
             .map_or(0, |at| at.since_ms(state.now()).max(1));
@@ -56,7 +58,7 @@ pub(crate) fn explain_conversation(
     explained
 }
 
-/// Since when a conversation stands where it stands.
+/// Returns the time at which a conversation entered its current state.
 fn stands_since(found: &Conversation) -> CellTime {
     match &found.phase {
         Phase::Bot => found.created_at,
@@ -69,7 +71,7 @@ fn stands_since(found: &Conversation) -> CellTime {
     }
 }
 
-/// The last changes of a transcript, oldest first.
+/// Returns the most recent state changes in a transcript, oldest first.
 fn changes(state: Moment<'_>, found: &Conversation) -> Vec<api::Item> {
     let mut speakers = Speakers::of(found);
     let changes = found.items.iter().rev();
@@ -176,7 +178,7 @@ fn joined<'a>(names: impl Iterator<Item = &'a str>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Why an agent has no work, or no more; `None` for one whom the cell does not know.
+/// Explains why an agent is not receiving work. Returns `None` if the cell does not know the agent.
 pub(crate) fn explain_agent(
     state: Moment<'_>,
     name: &AgentId,

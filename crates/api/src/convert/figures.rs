@@ -1,6 +1,7 @@
-//! How sites and cells fare, over all queues.
-//! Promise: what is of several queues is measured by each one's own threshold.
-//! Not here: a queue's own numbers (`floor`).
+//! KPIs of a site or cell, aggregated over all queues.
+//!
+//! In an aggregated service level, each queue's conversations count against that queue's own
+//! threshold. Per-queue statistics are in `stats`.
 
 use domain::cell::crew;
 use domain::cell::floor::Totals;
@@ -9,18 +10,18 @@ use pb::api::v1::{FloorFigures, Occupancy, WaitEstimate};
 
 use super::recent::{joined, recent};
 
-/// What is summed up for a site or a cell.
+/// Running totals from which the KPIs of a site or cell are computed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sums {
     pub(super) longest_wait_ms: u64,
     pub(super) occupancy: crew::Occupancy,
     pub(super) recent: Totals,
-    /// In the queue where whoever comes next waits longest.
+    /// The longest estimated wait time (EWT) of any queue for the next customer to arrive.
     pub(super) next_wait: Option<WaitEstimate>,
 }
 
 impl Sums {
-    /// Both together.
+    /// Combines two sets of totals.
     pub(super) fn plus(&self, other: &Self) -> Self {
         Self {
             longest_wait_ms: self.longest_wait_ms.max(other.longest_wait_ms),
@@ -30,7 +31,7 @@ impl Sums {
         }
     }
 
-    /// As people read it.
+    /// Converts the totals into the API's KPIs.
     pub(super) fn figures(&self) -> FloorFigures {
         let over_all = ServiceLevel {
             threshold_ms: 0,
@@ -46,7 +47,7 @@ impl Sums {
     }
 }
 
-/// The longer one of two waits, by what four in five wait at most.
+/// Returns the longer of two wait estimates, compared by the 80th percentile.
 pub(super) fn longer(
     ours: Option<WaitEstimate>,
     theirs: Option<WaitEstimate>,
@@ -66,7 +67,7 @@ pub(super) fn occupancy(busy: crew::Occupancy) -> Occupancy {
     }
 }
 
-/// Agents of two cells together.
+/// Adds the occupancy of two cells.
 pub(super) fn joint_occupancy(
     ours: Option<Occupancy>,
     theirs: Option<Occupancy>,
@@ -78,7 +79,7 @@ pub(super) fn joint_occupancy(
     })
 }
 
-/// A site's share of two cells as one.
+/// Merges a site's KPIs from two cells.
 pub(super) fn joint_figures(ours: Option<FloorFigures>, theirs: FloorFigures) -> FloorFigures {
     let Some(ours) = ours else {
         return theirs;
@@ -101,7 +102,8 @@ mod tests {
     use super::*;
     use crate::convert::merged_floors;
 
-    /// What one cell says of the only site, whose next customer waits for as long there as the longest has waited.
+    /// Builds one cell's statistics for a single site, with an EWT equal to the longest current
+    /// wait.
     fn floor(cell: &str, longest_wait_ms: u64, (answered, answered_in): (u64, u64)) -> FloorView {
         let sums = Sums {
             longest_wait_ms,
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_fares_as_its_customers_do_in_all_cells_and_each_cell_is_shown_by_itself() {
+    fn site_kpis_merge_across_cells_and_cells_are_listed_separately() {
         let whole = merged_floors(vec![
             floor("sha", 9_000, (10, 10)),
             floor("fra", 4_000, (30, 0)),

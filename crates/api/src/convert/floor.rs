@@ -1,6 +1,7 @@
-//! Queues, sites and the whole floor of a cell.
-//! Promise: integers alone; the service level by all six definitions beside the queue's own.
-//! Not here: counting (`domain`).
+//! Real-time statistics for queues, sites and cells, and the merging of results from several cells.
+//!
+//! All values are integers. The service level is reported under all six definitions in addition to
+//! the queue's configured one. The underlying counters are maintained by the ACD.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,7 +26,8 @@ use super::busy::joint;
 use super::figures::{Sums, joint_figures, joint_occupancy, longer, occupancy};
 use super::recent::{joined, recent};
 
-/// A queue and its counters; `waits` knows how fast its line moves.
+/// Returns the statistics of a queue, or `None` if it does not exist. `waits` supplies the service
+/// rate for wait estimates.
 pub(crate) fn queue_view(
     state: Moment<'_>,
     waits: &dyn Waits,
@@ -88,13 +90,14 @@ fn shown(
         next_wait,
         recent: Some(recent(&sum(&view.recent), &plan.service_level)),
         offers_lapse_ms: view.spike_since.map(|since| state.now().since_ms(since)),
-        // Whoever has a clock says it.
+        // Filled in by the caller, which has a wall clock.
         out_of_hours: false,
         hours_change_wall_ms: 0,
     })
 }
 
-/// How long whoever comes next is likely to wait: not at all beside somebody who is free.
+/// Estimates the wait of the next customer to arrive. The wait is zero if the queue is empty and
+/// unpaused and an agent is available.
 fn next_wait(
     state: Moment<'_>,
     waits: &dyn Waits,
@@ -136,14 +139,15 @@ pub(super) fn service_level(
     }
 }
 
-/// By all definitions, in order. A list says nothing with a hole in it: without a case for each it is empty.
+/// Returns the service level under every definition, in order. The list is positional, so it is
+/// empty unless every definition has data.
 fn all_shares(totals: &Totals) -> Vec<u32> {
     let shares = Definition::ALL.iter();
     let shares = shares.map(|definition| share_bp(totals, *definition));
     shares.collect::<Option<Vec<u32>>>().unwrap_or_default()
 }
 
-/// All queues: those in the worst state first.
+/// Returns the statistics of all queues, worst first.
 pub(crate) fn queue_views_worst_first(state: Moment<'_>, waits: &dyn Waits) -> Vec<QueueView> {
     let mut views: Vec<QueueView> = state
         .queue_views(state.now())
@@ -153,7 +157,7 @@ pub(crate) fn queue_views_worst_first(state: Moment<'_>, waits: &dyn Waits) -> V
     views
 }
 
-/// Queues of several cells as one, the worst first.
+/// Merges queue statistics from several cells by queue name, worst first.
 pub(crate) fn merged_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> Vec<QueueView> {
     let mut queues: BTreeMap<String, QueueView> = BTreeMap::new();
     for view in cells.into_iter().flatten() {
@@ -167,7 +171,7 @@ pub(crate) fn merged_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> 
     views
 }
 
-/// The mean of two means, each with how many it is of.
+/// Returns the weighted mean of two `(mean, count)` pairs.
 pub(super) fn joint_mean(ours: (u64, u64), theirs: (u64, u64)) -> u64 {
     let sum = |(mean, count): (u64, u64)| mean.saturating_mul(count);
     mean(
@@ -176,7 +180,7 @@ pub(super) fn joint_mean(ours: (u64, u64), theirs: (u64, u64)) -> u64 {
     )
 }
 
-/// The means of the same queue in two cells together, by how many each is of.
+/// Merges the averages of the same queue from two cells, weighted by their sample counts.
 fn add_means(sum: &mut QueueView, more: &QueueView) {
     sum.wait_ms_mean = joint_mean(
         (sum.wait_ms_mean, sum.answered),
@@ -192,7 +196,7 @@ fn add_means(sum: &mut QueueView, more: &QueueView) {
     );
 }
 
-/// Measures what several cells have counted together, as each of them has measured its own.
+/// Recomputes a service level from merged totals, using the same definition that each cell used.
 pub(super) fn measure_again(level: &mut Option<ServiceLevel>, totals: &Totals) {
     let Some(level) = level else {
         return;
@@ -203,7 +207,8 @@ pub(super) fn measure_again(level: &mut Option<ServiceLevel>, totals: &Totals) {
     level.all_basis_points = all_shares(totals);
 }
 
-/// Those who are there for the same queue in two cells: each agent is logged in to one.
+/// Adds the staffing of the same queue from two cells. No agent is counted twice, because each is
+/// logged in to one cell.
 fn add_crew(sum: &mut QueueView, more: &QueueView) {
     let ours = sum.crew.unwrap_or_default();
     let theirs = more.crew.unwrap_or_default();
@@ -217,7 +222,7 @@ fn add_crew(sum: &mut QueueView, more: &QueueView) {
     });
 }
 
-/// Adds the same queue in another cell.
+/// Adds another cell's statistics for the same queue to `sum`.
 fn add_queue(sum: &mut QueueView, more: &QueueView) {
     add_means(sum, more);
     add_crew(sum, more);
@@ -254,7 +259,7 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
     }
     sum.next_wait = longer(sum.next_wait, more.next_wait);
     sum.offers_lapse_ms = sum.offers_lapse_ms.max(more.offers_lapse_ms);
-    // One cell may not have heard yet of a pause, or of its end: the last word counts.
+    // One cell may not have applied a pause or resume yet, so the most recent override wins.
     let last = |view: &QueueView| view.steered.as_ref().map(|steered| steered.wall_ms);
     if last(more) > last(sum) {
         sum.steered.clone_from(&more.steered);
@@ -271,8 +276,10 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
     measure_again(&mut sum.service_level, &totals);
 }
 
-/// What ended in several cells as one: by day, the latest first, or by name. How busy agents were is told by their cell, in which
-/// nothing may have ended under that name.
+/// Merges report rows from several cells, sorted by day (latest first) and then by name.
+///
+/// Occupancy comes from the agents' home cell, which may have no ended conversations under that
+/// name. Rows with no ended conversations in any cell are dropped.
 pub(crate) fn merged_report(cells: impl IntoIterator<Item = Vec<ReportRow>>) -> Vec<ReportRow> {
     let mut rows: BTreeMap<(Reverse<u64>, String), ReportRow> = BTreeMap::new();
     for row in cells.into_iter().flatten() {
@@ -309,7 +316,8 @@ pub(crate) fn merged_report(cells: impl IntoIterator<Item = Vec<ReportRow>>) -> 
     rows.filter(|row| row.ended > 0).collect()
 }
 
-/// Gives each queue of a report its service level, by its own time and definition.
+/// Sets the service level of each queue row in a report, using the queue's configured threshold and
+/// definition.
 pub(crate) fn measure(rows: &mut [ReportRow], plan: Option<&VersionedPlan>) {
     for row in rows {
         let queue = QueueId::new(&row.name).ok();
@@ -332,7 +340,7 @@ fn past_service_level(row: &ReportRow, objective: &domain::plan::ServiceLevel) -
     service_level(&totals.unwrap_or_default(), objective)
 }
 
-/// The floor of several cells as one, but for its endpoints.
+/// Merges real-time statistics from several cells. The caller fills in the endpoints.
 pub fn merged_floors(mut cells: Vec<FloorView>) -> FloorView {
     let agents = cells
         .iter_mut()
@@ -378,8 +386,8 @@ pub fn merged_floors(mut cells: Vec<FloorView>) -> FloorView {
 }
 
 fn worst_first(views: &mut [QueueView]) {
-    // Where customers wait and nobody is there, then by how many objectives the longest has waited, then
-    // by length; names settle ties.
+    // Queues with waiting customers and no ready agent come first. Then sort by the longest wait
+    // relative to the service level threshold, by queue length, and finally by name.
     views.sort_by_cached_key(|view| {
         let threshold_ms = view
             .service_level
@@ -392,7 +400,7 @@ fn worst_first(views: &mut [QueueView]) {
     });
 }
 
-/// The counters of a cell; endpoints are the edge's to add.
+/// Returns the real-time statistics of a cell. The edge fills in the endpoints.
 pub(crate) fn floor_view(
     state: Moment<'_>,
     waits: &dyn Waits,
@@ -426,7 +434,7 @@ pub(crate) fn floor_view(
     }
 }
 
-/// What the cell has of each site: of its customers in all queues, and of its agents.
+/// Returns the cell's per-site totals, covering the site's customers in all queues and its agents.
 fn site_sums(state: Moment<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (SiteView, Sums)> {
     let next_waits = views
         .iter()
@@ -489,7 +497,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_service_level_is_printed_by_all_six_definitions() {
+    fn service_level_is_reported_under_all_six_definitions() {
         let totals = Totals {
             answered: 1_000,
             answered_in: 860,
@@ -515,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_case_there_is_no_service_level() {
+    fn service_level_is_absent_without_data() {
         let level = service_level(&Totals::default(), &domain::plan::ServiceLevel::default());
         assert_eq!(
             (level.basis_points, level.all_basis_points),
@@ -524,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_who_served_other_cells_is_as_busy_as_at_home() {
+    fn report_takes_occupancy_from_the_agents_home_cell() {
         let busy = |used| {
             Some(pb::api::v1::PastOccupancy {
                 used,
@@ -544,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn past_days_are_measured_as_the_queue_is_now() {
+    fn historical_service_level_uses_current_queue_target() {
         let within = |seconds, answered, abandoned| pb::api::v1::ReportWithin {
             seconds,
             answered,

@@ -1,6 +1,7 @@
-//! Items and notes of a transcript.
-//! Promise: a reader gets every item, also one whose text is not readable.
-//! Not here: in which order they come (`owner`).
+//! Converts transcript items and internal notes into API messages.
+//!
+//! Every item is returned, even if its text cannot be decoded. `leader` determines the delivery
+//! order.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,14 @@ use pb::api::v1::author::Kind;
 use pb::api::v1::change::Kind as ChangeKind;
 use pb::api::v1::{self as api, Author, Change, InternalNote};
 
-/// Names for people to read, kept for one stream or one listing.
+/// Caches the display names of a conversation's authors for one stream or listing.
 pub(crate) struct Speakers {
     customer: Author,
     agents: BTreeMap<AgentId, String>,
 }
 
 impl Speakers {
-    /// The speakers of a conversation.
+    /// Creates a cache that contains the conversation's customer.
     pub(crate) fn of(conversation: &Conversation) -> Self {
         let customer = Author {
             kind: Kind::Customer.into(),
@@ -33,7 +34,7 @@ impl Speakers {
         }
     }
 
-    /// An author; `look_up` is asked once for each agent's name.
+    /// Converts an author. `look_up` is called once per agent to get the display name.
     pub(crate) fn author(&mut self, by: &By, look_up: impl FnOnce(&AgentId) -> String) -> Author {
         match by {
             By::Customer => self.customer.clone(),
@@ -69,7 +70,7 @@ impl Speakers {
     }
 }
 
-/// An item as readers get it.
+/// Converts a transcript item into its API form.
 pub(crate) fn item(
     item: &Item,
     speakers: &mut Speakers,
@@ -112,7 +113,7 @@ fn change(
         ..Change::default()
     };
     match kind {
-        // A message is no change; `item` never asks for one.
+        // Unreachable: `item` handles messages itself.
         ItemKind::Message(_) => Change::default(),
         ItemKind::Joined {
             agent,
@@ -152,7 +153,7 @@ fn change(
     }
 }
 
-/// A note as agents and supervisors get it.
+/// Converts an internal note, which only agents and supervisors see, into its API form.
 pub(crate) fn note(
     note: &RemarkItem,
     speakers: &mut Speakers,
@@ -168,18 +169,19 @@ pub(crate) fn note(
     }
 }
 
-/// The text of a body. What is no text (a key that is gone) reads as replacement characters.
+/// Decodes a message body. Bytes that are not valid UTF-8 (for example, because the encryption key
+/// is gone) become replacement characters.
 fn text(body: &Body) -> String {
     String::from_utf8_lossy(&body.bytes).into_owned()
 }
 
 fn requeue_word(reason: RequeueReason) -> &'static str {
     match reason {
-        RequeueReason::AgentLost => "agent out of reach",
+        RequeueReason::AgentLost => "agent disconnected",
         RequeueReason::AgentLeft => "agent logged out",
-        RequeueReason::NoFirstReply => "no first reply",
+        RequeueReason::NoFirstReply => "no first response",
         RequeueReason::AgentBusy => "agent busy",
-        RequeueReason::Quarantined => "set aside",
+        RequeueReason::Quarantined => "quarantined",
         RequeueReason::BySupervisor => "by a supervisor",
     }
 }
@@ -187,7 +189,7 @@ fn requeue_word(reason: RequeueReason) -> &'static str {
 fn hold_word(reason: HoldReason) -> &'static str {
     match reason {
         HoldReason::ByAgent => "by the agent",
-        HoldReason::CustomerSilent => "customer silent",
-        HoldReason::AgentLost => "agent out of reach",
+        HoldReason::CustomerSilent => "customer idle",
+        HoldReason::AgentLost => "agent disconnected",
     }
 }

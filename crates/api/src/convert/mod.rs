@@ -1,6 +1,7 @@
-//! API messages to domain values and back: here and nowhere else.
-//! Promise: total; what cannot be said in the other form is refused by field, never guessed.
-//! Not here: stored forms (`wire`), refusals (`errors`).
+//! Conversions between API messages and ACD types. No other module does these conversions.
+//!
+//! Every input is either converted or refused with the name of the invalid field; values are never
+//! guessed. Storage formats are in `codec`, and refusals are mapped in `errors`.
 
 mod agents;
 mod busy;

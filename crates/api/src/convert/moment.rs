@@ -1,14 +1,15 @@
-//! A state and the time at which it is looked at.
-//! Promise: ages go on while no entry comes; no reading is older than the state.
-//! Not here: keeping cell time (`conversation`).
+//! Pairs the ACD state with the time at which it is read.
+//!
+//! This lets durations keep growing while no log entries arrive. The read time is never earlier
+//! than the state's own time. Cell time is maintained by `actors`.
 
 use std::ops::Deref;
 
 use domain::cell::State;
 use domain::ids::CellTime;
 
-/// A state as somebody reads it now. It stands in for the state everywhere but in its time, which is
-/// that of the reader and not that of the last entry.
+/// The ACD state as of a read. Dereferences to `State`, except that `now` returns the time of the
+/// read instead of the time of the last log entry.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment<'s> {
     state: &'s State,
@@ -16,18 +17,18 @@ pub(crate) struct Moment<'s> {
 }
 
 impl<'s> Moment<'s> {
-    /// A state that is read at a time.
+    /// Wraps `state` for a read at `now`, or at the state's own time if that is later.
     pub(crate) fn new(state: &'s State, now: CellTime) -> Self {
         let now = now.max(state.now());
         Self { state, now }
     }
 
-    /// A state that is read because an entry was applied just now.
+    /// Wraps `state` for a read at the time of its last applied entry.
     pub(crate) fn of_entry(state: &'s State) -> Self {
         Self::new(state, state.now())
     }
 
-    /// Cell time for the reader.
+    /// Returns the cell time of the read.
     pub(crate) fn now(&self) -> CellTime {
         self.now
     }

@@ -1,6 +1,7 @@
-//! Receipts of routing decisions.
-//! Promise: names the rule that chose, who decided and why others were left out.
-//! Not here: choosing (`domain`).
+//! Converts routing decisions into their API form.
+//!
+//! Each decision names the rule that applied, the actor that made it, and why other agents were
+//! excluded. The decisions themselves are made by the ACD.
 
 use domain::cell::choice::{Against, Choice, Sight, Wish};
 use domain::cell::receipts::{Considered, Exclusion, Found, Measure, Receipt};
@@ -10,10 +11,10 @@ use domain::plan::Strategy;
 use pb::api::v1::author::Kind;
 use pb::api::v1::{self as api, Author};
 
-/// What people call a cell.
+/// Looks up the display name of a cell.
 pub(crate) type Names<'n> = &'n dyn Fn(CellId) -> String;
 
-/// A receipt as supervisors read it.
+/// Converts a routing decision into the form shown to supervisors.
 pub(crate) fn receipt(receipt: &Receipt, names: Names<'_>) -> api::Receipt {
     let excluded = receipt.excluded.iter().map(|(agent, why)| api::Exclusion {
         agent: agent.to_string(),
@@ -62,31 +63,32 @@ pub(crate) fn receipt(receipt: &Receipt, names: Names<'_>) -> api::Receipt {
     }
 }
 
-/// What a free agent was compared by.
+/// Describes the values by which the routing strategy ranked an available agent.
 fn standing_words(one: &Considered, at: CellTime) -> String {
     let since = seconds(at.since_ms(one.idle_since));
     let idle = match one.count {
         0 => format!("idle for {since}"),
-        count => format!("{count} in hand, {since} since the last ended"),
+        count => format!("{count} active, last conversation ended {since} ago"),
     };
     match one.by {
         Measure::Idle => idle,
         Measure::Load { used, capacity } => {
-            format!("{used} of {capacity} units in use, {since} since the last ended")
+            format!("{used} of {capacity} capacity units in use, last conversation ended {since} ago")
         }
-        Measure::Asked(LogIndex(0)) => "not asked yet".to_owned(),
-        Measure::Asked(index) => format!("asked last at log index {}", index.0),
-        Measure::Levels(levels) => format!("levels add up to {levels}, {idle}"),
+        Measure::Asked(LogIndex(0)) => "no previous offer".to_owned(),
+        Measure::Asked(index) => format!("last offer at log index {}", index.0),
+        Measure::Levels(levels) => format!("total skill level {levels}, {idle}"),
         Measure::Tier(tier) => format!("tier {tier}, {idle}"),
         Measure::Weighed(counted_ms) => {
             let now_ms = i64::try_from(at.0).unwrap_or(i64::MAX);
             let for_s = now_ms.saturating_sub(counted_ms) / 1_000;
-            format!("counts as idle for {for_s} s")
+            format!("weighted idle time {for_s} s")
         }
     }
 }
 
-/// The cells that were considered, the one that was asked first.
+/// Converts the cells that were considered for a remote agent request, starting with the chosen
+/// one.
 fn cells(choice: &Choice, names: Names<'_>) -> Vec<api::CellConsidered> {
     let chosen = choice.chosen();
     let cells = choice.cells.iter().map(|sight| api::CellConsidered {
@@ -103,37 +105,37 @@ fn cells(choice: &Choice, names: Names<'_>) -> Vec<api::CellConsidered> {
     cells.collect()
 }
 
-/// What spoke for a cell: one with less of it is asked later.
+/// Describes the availability and cost of an eligible cell, which determine its rank.
 fn known_words(sight: &Sight, wish: &Wish) -> String {
     let known = match sight.line.filter(|_| wish.in_line) {
         Some(ahead) if ahead.urgency.is_some_and(|first| wish.urgency < first) => {
-            "nobody idle, the first was less urgent".to_owned()
+            "no idle agents, head of queue had lower priority".to_owned()
         }
         Some(ahead) => format!(
-            "nobody idle, the first had waited {}",
+            "no idle agents, head of queue had waited {}",
             seconds(ahead.waited_ms)
         ),
         None => format!("{} idle", sight.idle),
     };
     match sight.cost_ms {
         0 => known,
-        cost_ms => format!("{known}, costs {}", seconds(cost_ms)),
+        cost_ms => format!("{known}, cost {}", seconds(cost_ms)),
     }
 }
 
 fn against_words(why: Against, sight: &Sight, wish: &Wish) -> String {
     match why {
-        Against::Residency => "the customer may not be served there (residency)".to_owned(),
-        Against::Silent => "silent".to_owned(),
-        Against::NobodyIdle => "nobody idle".to_owned(),
-        Against::Rests => "had refused again and again".to_owned(),
+        Against::Residency => "excluded by data residency".to_owned(),
+        Against::Silent => "unreachable".to_owned(),
+        Against::NobodyIdle => "no idle agents".to_owned(),
+        Against::Rests => "backing off after repeated refusals".to_owned(),
         Against::TooDear => {
             let (cost, worth) = (seconds(sight.cost_ms), seconds(wish.worth_ms));
-            format!("costs {cost}, and the wait at home was {worth}")
+            format!("cost {cost}, compared with a local wait of {worth}")
         }
-        Against::NobodyServes => "nobody there takes such work".to_owned(),
-        Against::LineFull => "enough wait there already".to_owned(),
-        Against::NotSooner => "its line is no shorter".to_owned(),
+        Against::NobodyServes => "no eligible agents".to_owned(),
+        Against::LineFull => "too many remote requests already queued".to_owned(),
+        Against::NotSooner => "queue is no shorter".to_owned(),
     }
 }
 
@@ -141,7 +143,7 @@ fn seconds(ms: u64) -> String {
     format!("{} s", ms.div_ceil(1_000))
 }
 
-/// Who decided; names are those of the floor plan.
+/// Converts the actor that made a decision. Names are the IDs from the routing configuration.
 fn author(by: &By) -> Author {
     let of = |kind: Kind, name: String| Author {
         kind: kind.into(),
@@ -176,38 +178,39 @@ fn rule_word(found: Found) -> &'static str {
     match found {
         Found::ByStrategy(Strategy::LongestIdle) => "longest idle",
         Found::ByStrategy(Strategy::LeastLoad) => "least load",
-        Found::ByStrategy(Strategy::RoundRobin) => "asked longest ago",
-        Found::ByStrategy(Strategy::BestSkill) => "best skilled",
-        Found::ByStrategy(Strategy::TierOrder) => "first tier",
-        Found::ByStrategy(Strategy::Weighted) => "first by the plan's weights",
-        Found::Preferred => "preferred by the conversation",
-        Found::Named => "named by a transfer",
-        Found::ToQueue => "passed on to a line",
-        Found::Assigned => "named by a supervisor",
-        Found::ToOwnLine => "waits for the agent's own line",
-        Found::Requeued => "taken back by a supervisor",
-        Found::Released => "put back after a defect",
+        Found::ByStrategy(Strategy::RoundRobin) => "round robin",
+        Found::ByStrategy(Strategy::BestSkill) => "best skill match",
+        Found::ByStrategy(Strategy::TierOrder) => "tier order",
+        Found::ByStrategy(Strategy::Weighted) => "best weighted score",
+        Found::Preferred => "preferred agent",
+        Found::Named => "direct transfer",
+        Found::ToQueue => "transfer to a queue",
+        Found::Assigned => "assigned by a supervisor",
+        Found::ToOwnLine => "waiting in the agent's personal queue",
+        Found::Requeued => "requeued by a supervisor",
+        Found::Released => "released from quarantine",
         Found::Ended => "ended by a supervisor",
-        Found::ByFirstWords => "by the first words",
-        Found::WithoutUnknown => "without what the floor plan does not know",
-        Found::InCell(_) => "found by another cell",
+        Found::ByFirstWords => "classified by the first message",
+        Found::WithoutUnknown => "without values unknown to the routing configuration",
+        Found::InCell(_) => "selected by another cell",
     }
 }
 
 fn exclusion_word(why: Exclusion) -> &'static str {
     match why {
         Exclusion::NotReady => "not ready",
-        Exclusion::Unreachable => "not logged in, or silent",
+        Exclusion::Unreachable => "logged out or disconnected",
         Exclusion::AtCapacity => "at capacity",
         Exclusion::NotResponding => "not responding",
-        Exclusion::BackOff => "back-off after a miss",
-        // Both leave the same mark: not this one again, for a while.
-        Exclusion::PassedOver => "declined it, or it was taken from that one",
+        Exclusion::BackOff => "backing off after a missed offer",
+        // Both cases temporarily exclude the agent in the same way, so they cannot be distinguished
+        // here.
+        Exclusion::PassedOver => "declined or was removed from this conversation",
         Exclusion::Retired => "retired",
-        Exclusion::OffShift => "off shift, or soon",
-        Exclusion::Residency => "sits where the customer may not be served (residency)",
-        Exclusion::Contract => "outsourcers there have as many as agreed",
-        Exclusion::Ramp => "logged in a moment ago",
+        Exclusion::OffShift => "off shift or near end of shift",
+        Exclusion::Residency => "excluded by data residency",
+        Exclusion::Contract => "outsourcer contract limit reached",
+        Exclusion::Ramp => "ramping up after login",
     }
 }
 
@@ -216,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_free_agent_is_told_with_what_the_strategy_compared() {
+    fn candidate_text_shows_the_values_the_strategy_compared() {
         let words = |by, count| {
             let one = Considered {
                 agent: "ana".parse().unwrap(),
@@ -229,11 +232,11 @@ mod tests {
         assert_eq!(words(Measure::Idle, 0), "idle for 60 s");
         assert_eq!(
             words(Measure::Tier(2), 1),
-            "tier 2, 1 in hand, 60 s since the last ended"
+            "tier 2, 1 active, last conversation ended 60 s ago"
         );
         assert_eq!(
             words(Measure::Weighed(-5_000), 0),
-            "counts as idle for 75 s"
+            "weighted idle time 75 s"
         );
     }
 }

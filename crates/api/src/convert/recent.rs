@@ -1,6 +1,7 @@
-//! What a queue's last half hour was like, in one cell and in several.
-//! Promise: measured like the whole time of the queue, by its own definition.
-//! Not here: counting (`domain`), the rest of a queue's numbers (`floor`).
+//! Queue statistics for the last 30 minutes, for one cell or merged across cells.
+//!
+//! The service level uses the queue's configured definition, as the all-time statistics in `stats`
+//! do. The underlying counters are maintained by the ACD.
 
 use domain::cell::floor::{RECENT_SLICE_MS, RECENT_SLICES, Totals};
 use domain::plan::ServiceLevel;
@@ -8,7 +9,7 @@ use pb::api::v1::FloorRecent;
 
 use super::floor::{joint_mean, mean, measure_again, service_level};
 
-/// The last half hour of a queue in one cell.
+/// Converts one cell's totals for the last 30 minutes.
 pub(super) fn recent(totals: &Totals, objective: &ServiceLevel) -> FloorRecent {
     FloorRecent {
         within_ms: RECENT_SLICES * RECENT_SLICE_MS,
@@ -25,7 +26,7 @@ pub(super) fn recent(totals: &Totals, objective: &ServiceLevel) -> FloorRecent {
     }
 }
 
-/// The last half hour of a queue in two cells as one.
+/// Merges a queue's statistics for the last 30 minutes from two cells.
 pub(super) fn joined(ours: FloorRecent, theirs: &FloorRecent) -> FloorRecent {
     let mut sum = FloorRecent {
         within_ms: ours.within_ms.max(theirs.within_ms),
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_hours_of_several_cells_are_measured_as_one() {
+    fn recent_stats_merge_across_cells() {
         let cell = |answered, answered_in, handle_ms, handled| {
             let totals = Totals {
                 answered,

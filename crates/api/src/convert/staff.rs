@@ -1,6 +1,7 @@
-//! Supervisors' requests to commands of the cell.
-//! Promise: the same request gives the same command, so that a repeat is recognised.
-//! Not here: whether a supervisor may (`domain`); ends (`commands`).
+//! Converts supervisor requests into ACD commands.
+//!
+//! The same request always produces the same command, so the ACD can recognize a retry. The ACD
+//! decides whether the action is allowed. Ending a conversation is converted in `commands`.
 
 use domain::cell::command::{
     Actor, AgentTarget, Assign, Command, Group, Intent, QueueAct, Release, Requeue, SetGroup,
@@ -22,7 +23,7 @@ fn staff(text: &str) -> Result<StaffId, Refusal> {
     parsed("staff", text)
 }
 
-/// Passes a conversation on.
+/// Builds the command that transfers a conversation to an agent or queue.
 pub fn transfer(request: FloorServiceTransferConversationRequest) -> Result<Command, Refusal> {
     use floor_service_transfer_conversation_request::Target as To;
     let target = match &request.target {
@@ -30,7 +31,7 @@ pub fn transfer(request: FloorServiceTransferConversationRequest) -> Result<Comm
             Target::Agent(AgentTarget::new(parsed("to_agent", agent)?, request.wait))
         }
         Some(To::ToQueue(queue)) => Target::Queue(parsed("to_queue", queue)?),
-        None => return Err(field_invalid("target", "is empty")),
+        None => return Err(field_invalid("target", "is required: set to_agent or to_queue")),
     };
     Ok(Command::Transfer(Transfer {
         conversation: check::conversation(&request.conversation_id)?,
@@ -43,7 +44,7 @@ pub fn transfer(request: FloorServiceTransferConversationRequest) -> Result<Comm
     }))
 }
 
-/// Takes a conversation from its agent.
+/// Builds the command that takes a conversation from its agent and requeues it.
 pub fn requeue(request: RequeueConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Requeue(Requeue {
         conversation: check::conversation(&request.conversation_id)?,
@@ -53,7 +54,7 @@ pub fn requeue(request: RequeueConversationRequest) -> Result<Command, Refusal> 
     }))
 }
 
-/// Names the agent for waiting work.
+/// Builds the command that assigns a waiting conversation to a specific agent.
 pub fn assign(request: AssignConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Assign(Assign {
         conversation: check::conversation(&request.conversation_id)?,
@@ -64,7 +65,7 @@ pub fn assign(request: AssignConversationRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// Puts back what was set aside.
+/// Builds the command that takes a conversation out of quarantine.
 pub fn release(request: ReleaseConversationRequest) -> Result<Command, Refusal> {
     Ok(Command::Release(Release {
         conversation: check::conversation(&request.conversation_id)?,
@@ -74,7 +75,7 @@ pub fn release(request: ReleaseConversationRequest) -> Result<Command, Refusal> 
     }))
 }
 
-/// Sets an agent's intent.
+/// Builds the command that sets an agent's status.
 pub fn set_agent_intent(request: SetAgentIntentRequest) -> Result<Command, Refusal> {
     let choice: Intent = intent(request.intent.as_ref());
     Ok(Command::SetIntent(SetIntent {
@@ -87,11 +88,11 @@ pub fn set_agent_intent(request: SetAgentIntentRequest) -> Result<Command, Refus
     }))
 }
 
-/// Puts an agent into another group.
+/// Builds the command that changes an agent's team, pool or skills.
 pub fn set_agent_group(request: SetAgentGroupRequest) -> Result<Command, Refusal> {
     let pool = check::staff::pool(&request.pool)?;
     let skills = request.skills.iter().map(|(skill, level)| {
-        let level = u8::try_from(*level).map_err(|_| field_invalid("skills", "has no such level"));
+        let level = u8::try_from(*level).map_err(|_| field_invalid("skills", "has a level that is out of range"));
         Ok((parsed("skills", skill)?, Level(level?)))
     });
     Ok(Command::SetGroup(SetGroup {
@@ -107,7 +108,7 @@ pub fn set_agent_group(request: SetAgentGroupRequest) -> Result<Command, Refusal
     }))
 }
 
-/// Pauses a queue.
+/// Builds the command that pauses a queue.
 pub fn pause(request: PauseQueueRequest) -> Result<Command, Refusal> {
     Ok(Command::PauseQueue(QueueAct {
         queue: parsed("queue", &request.queue)?,
@@ -117,7 +118,7 @@ pub fn pause(request: PauseQueueRequest) -> Result<Command, Refusal> {
     }))
 }
 
-/// Lets a queue go on.
+/// Builds the command that resumes a paused queue.
 pub fn resume(request: ResumeQueueRequest) -> Result<Command, Refusal> {
     Ok(Command::ResumeQueue(QueueAct {
         queue: parsed("queue", &request.queue)?,

@@ -1,6 +1,7 @@
-//! Conversations and agents in a few words.
-//! Promise: every age is as long as it is at the moment of reading.
-//! Not here: transcripts (`items`), queues (`floor`).
+//! Builds conversation and agent summaries.
+//!
+//! Durations are relative to the time of the read. Transcripts are converted in `items` and queues
+//! in `stats`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +15,15 @@ use pb::api::v1::{AgentSummary, ConversationState, ConversationSummary, Customer
 
 use super::Moment;
 
-/// A conversation in a few words.
+/// Returns the summary of a conversation, including its queue position.
 pub(crate) fn conversation_summary(state: Moment<'_>, found: &Conversation) -> ConversationSummary {
     let waits = matches!(found.phase, Phase::Queued(_));
     let position = waits.then(|| state.position(found.id)).flatten();
     summary_at(state, found, position.unwrap_or(0))
 }
 
-/// Several in a few words, in the given order. Each line is gone along once, not once for each that
-/// waits in it.
+/// Returns the summaries of several conversations, in the given order. Scans each queue once to
+/// find the queue positions, rather than once per conversation.
 pub(crate) fn conversation_summaries(
     state: Moment<'_>,
     ids: &[ConversationId],
@@ -47,7 +48,7 @@ pub(crate) fn conversation_summaries(
         .collect()
 }
 
-/// A conversation at a place of its line, 0 for none.
+/// Returns the summary of a conversation with the given queue position (0 if it is not queued).
 fn summary_at(state: Moment<'_>, found: &Conversation, position: u64) -> ConversationSummary {
     let now = state.now();
     let waits = matches!(found.phase, Phase::Queued(_));
@@ -96,7 +97,7 @@ fn summary_at(state: Moment<'_>, found: &Conversation, position: u64) -> Convers
     }
 }
 
-/// Where a conversation stands.
+/// Converts a conversation phase into its API state.
 pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
     match phase {
         Phase::Bot => ConversationState::Bot,
@@ -113,7 +114,8 @@ pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
     }
 }
 
-/// Who owns it, is asked first, or owned it last.
+/// Returns the conversation's assignee, the first agent it is offered to, or its last assignee if
+/// it is closed.
 pub(crate) fn agent_of(phase: &Phase) -> Option<&AgentId> {
     match phase {
         Phase::Closed(closed) => closed.agent.as_ref(),
@@ -121,7 +123,7 @@ pub(crate) fn agent_of(phase: &Phase) -> Option<&AgentId> {
     }
 }
 
-/// The name that people read for an agent.
+/// Returns an agent's display name, falling back to the agent ID.
 pub(crate) fn agent_display_name(state: &State, agent: &AgentId) -> String {
     match state.agent(agent) {
         Some(found) if !found.profile.display_name.is_empty() => found.profile.display_name.clone(),
@@ -129,7 +131,7 @@ pub(crate) fn agent_display_name(state: &State, agent: &AgentId) -> String {
     }
 }
 
-/// An agent in a few words.
+/// Returns the summary of an agent, or `None` if the cell does not know the agent.
 pub(crate) fn agent_summary(state: Moment<'_>, name: &AgentId) -> Option<AgentSummary> {
     let view = state.agent_view(name)?;
     let agent = view.agent;
@@ -178,7 +180,7 @@ pub(crate) fn agent_summary(state: Moment<'_>, name: &AgentId) -> Option<AgentSu
     })
 }
 
-/// What an agent chose.
+/// Converts an agent status into its API form.
 fn intent(intent: &Intent) -> api::Intent {
     match intent {
         Intent::Ready => api::Intent {
@@ -192,7 +194,7 @@ fn intent(intent: &Intent) -> api::Intent {
     }
 }
 
-/// Of what an agent is warned.
+/// Converts a warning for an agent into its API form.
 pub(crate) fn warning(warning: Warning) -> api::work_warned::Warning {
     match warning {
         Warning::FirstReply => api::work_warned::Warning::FirstReply,

@@ -1,6 +1,7 @@
-//! `AgentService` at the edge.
-//! Promise: a unary act is the same act as in the stream, to the cell that judges it.
-//! Not here: what happens there (`owner`).
+//! The edge implementation of `AgentService`.
+//!
+//! A unary call is forwarded as the equivalent stream action to the cell that handles it. The
+//! handlers are in `leader`.
 
 use pb::api::v1::work_request::Request as Act;
 use pb::api::v1::*;
@@ -17,12 +18,12 @@ use crate::check;
 use crate::errors::{field_invalid, internal, status};
 use crate::metrics::asked;
 
-/// `AgentService` of one node.
+/// Implements `AgentService` on one node.
 #[derive(Clone)]
 pub struct Agents(pub Edge);
 
 impl Agents {
-    /// Asks for an act outside a stream.
+    /// Validates a unary action and forwards it to the leader of its cell.
     async fn act<T>(&self, request: Request<T>, act: fn(T) -> Act) -> Result<WorkAnswer, Status> {
         let patience = patience(request.metadata());
         let act = act(request.into_inner());
@@ -35,20 +36,21 @@ impl Agents {
         )
     }
 
-    /// The same for acts whose answer is in `WorkDone`.
+    /// Forwards a unary action and returns its `WorkDone` result.
     async fn done<T>(&self, request: Request<T>, act: fn(T) -> Act) -> Result<WorkDone, Status> {
         let answer = self.act(request, act).await?;
         answer
             .done
-            .ok_or_else(|| status(internal("the owner did not say what was done")))
+            .ok_or_else(|| status(internal("the leader's response has no action result")))
     }
 
-    /// The cell that judges an act: the conversation's or the offer's, else the agent's own.
+    /// Validates an action and returns the Raft group that handles it: the cell of its conversation
+    /// or offer, or else the agent's home cell.
     fn judge(&self, act: &Act) -> Result<u32, Refusal> {
         check::act(act)?;
         let said = check::described(act);
         if said.agent.is_empty() {
-            return Err(field_invalid("agent", "is empty"));
+            return Err(field_invalid("agent", "is required"));
         }
         let judge = check::judged_by(act);
         Ok(judge
@@ -57,7 +59,7 @@ impl Agents {
     }
 }
 
-/// The result of one RPC.
+/// The result of a unary RPC.
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -73,7 +75,7 @@ impl AgentService for Agents {
         let answer = self.act(request, Act::Hello).await?;
         let logged_in = answer
             .log_in
-            .ok_or_else(|| status(internal("the owner did not name the session")))?;
+            .ok_or_else(|| status(internal("the leader's response to a login has no session")))?;
         Ok(Response::new(logged_in))
     }
 

@@ -1,6 +1,7 @@
-//! A customer's stream as the edge sees it.
-//! Promise: a refused request leaves the stream on; the cursor is the last item that was passed on.
-//! Not here: moving messages (`stream`), answering them (`owner`).
+//! Edge handling of a customer's conversation stream.
+//!
+//! A refused request does not end the stream. The cursor is the sequence number of the last item
+//! delivered to the client. `stream` moves the messages and `leader` handles them.
 
 use pb::api::v1::attach_request::Request;
 use pb::api::v1::attach_response::Response;
@@ -15,13 +16,13 @@ use super::stream::{End, Kind, Upward};
 use crate::check;
 use crate::errors::{field_invalid, refusal, stream_protocol};
 
-/// What the edge remembers of a customer's stream.
+/// The edge's state for a customer stream.
 #[derive(Default)]
 pub(crate) struct AttachKind {
     cursor: u64,
 }
 
-/// What the first message said.
+/// The parameters from the stream's `begin` message.
 pub(crate) struct Begun {
     conversation_id: String,
     cursor: u64,
@@ -35,7 +36,7 @@ impl Kind for AttachKind {
 
     fn begin(edge: &Edge, first: AttachRequest) -> Result<(Begun, ForwardUp), Refusal> {
         let Some(Request::Begin(begin)) = &first.request else {
-            return Err(stream_protocol("the first message of a stream is `begin`"));
+            return Err(stream_protocol("the first message on this stream must be `begin`"));
         };
         let conversation = check::conversation(&begin.conversation_id)?;
         let begun = Begun {
@@ -54,9 +55,9 @@ impl Kind for AttachKind {
 
     fn up(begun: &Begun, message: AttachRequest) -> Upward<AttachResponse> {
         match &message.request {
-            None => Upward::Violation(stream_protocol("a message of a stream says what is asked")),
+            None => Upward::Violation(stream_protocol("the stream message has no request; set a message to send or an indicator")),
             Some(Request::Begin(_)) => {
-                Upward::Violation(stream_protocol("`begin` comes once, and first"))
+                Upward::Violation(stream_protocol("`begin` must be sent only once, as the first message on the stream"))
             }
             Some(Request::Send(send)) => match sendable(begun, send) {
                 Ok(()) => Upward::Pass(forward_up::Request::Attach(message)),
@@ -134,7 +135,7 @@ fn own_conversation(begun: &Begun, named: &str) -> Result<(), Refusal> {
     }
     Err(field_invalid(
         "conversation_id",
-        format!("is not the stream's own, {}", begun.conversation_id),
+        format!("must be empty or match the stream's conversation, {}", begun.conversation_id),
     ))
 }
 
@@ -142,7 +143,7 @@ fn not_observing(begun: &Begun) -> Result<(), Refusal> {
     if begun.observe {
         Err(refusal(
             ErrorReason::StreamProtocol,
-            "a stream that observes writes nothing",
+            "this stream is read-only because it was opened with `observe`; open one without it to send",
         ))
     } else {
         Ok(())

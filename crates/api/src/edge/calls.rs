@@ -1,6 +1,8 @@
-//! Unary calls at the edge: deadline, asking the owner, taking the answer apart.
-//! Promise: a call that the edge gives up is `OUTCOME_UNKNOWN` if it may have changed something.
-//! Not here: finding the owner and asking again (`ports::Door`).
+//! Unary calls at the edge: computes the deadline, forwards the call to the leader and unwraps the
+//! response.
+//!
+//! If a call times out and may have changed state, the result is `OUTCOME_UNKNOWN`. Leader
+//! discovery and retries are handled by `ports::LeaderClient`.
 
 use std::time::Duration;
 
@@ -16,11 +18,13 @@ use super::Edge;
 use crate::errors::{self, RefusalWith, refusal};
 use crate::limits;
 
-/// The control group's number.
+/// The Raft group ID of the control group.
 pub(crate) const CONTROL_GROUP: u32 = 0;
 
 impl Edge {
-    /// Asks the owner of a group and waits at most `patience`.
+    /// Forwards a request to the leader of `group` and waits up to the timeout in the call options.
+    ///
+    /// On timeout, a read fails with `QUORUM_LOST` and a write with `OUTCOME_UNKNOWN`.
     pub(crate) async fn ask(
         &self,
         group: u32,
@@ -44,7 +48,7 @@ impl Edge {
             Err(_) if !reads => Err(errors::outcome_unknown()),
             Err(_) => Err(refusal(
                 ErrorReason::QuorumLost,
-                format!("no answer came within {deadline_ms} ms"),
+                format!("the leader did not respond within {deadline_ms} ms; retry the request"),
             )
             .with("waitedMs", deadline_ms)
             .retry(limits::RETRY_QUORUM_MS)),
@@ -52,7 +56,8 @@ impl Edge {
     }
 }
 
-/// Whether a call changes nothing, so that it can be asked again after its answer got lost.
+/// Returns true if a call does not change state and is therefore always safe to retry after a lost
+/// response.
 pub fn is_read(request: &Asked) -> bool {
     matches!(
         request,
@@ -79,17 +84,17 @@ pub fn is_read(request: &Asked) -> bool {
     )
 }
 
-/// How a call is asked on behalf of a client.
+/// The timeout and trace context for a call forwarded on behalf of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Patience {
-    /// How long its answer is waited for.
+    /// How long to wait for the response.
     pub(crate) time: Duration,
-    /// Of what it is a part, if anybody traces it.
+    /// The trace that the call belongs to, if it is traced.
     pub(crate) trace: Option<Trace>,
 }
 
 impl Patience {
-    /// The same, waiting no longer than this.
+    /// Returns these options with the timeout capped at `time`.
     pub(crate) fn at_most(self, time: Duration) -> Self {
         Self {
             time: self.time.min(time),
@@ -98,7 +103,7 @@ impl Patience {
     }
 }
 
-/// How long a call may take, and the trace that it is a part of.
+/// Reads the timeout and trace context from a request's metadata.
 pub(crate) fn patience(metadata: &MetadataMap) -> Patience {
     let trace = metadata.get(TRACEPARENT);
     Patience {
@@ -107,7 +112,7 @@ pub(crate) fn patience(metadata: &MetadataMap) -> Patience {
     }
 }
 
-/// What a client asks for, at most 10 s, less what the answer needs.
+/// Returns the client's `grpc-timeout` minus a margin for delivering the response, capped at 10 s.
 fn time(metadata: &MetadataMap) -> Duration {
     let asked = metadata
         .get("grpc-timeout")
@@ -120,7 +125,7 @@ fn time(metadata: &MetadataMap) -> Duration {
     (asked - margin).min(limits::UNARY_DEADLINE)
 }
 
-/// Reads `grpc-timeout`: at most eight digits and a unit.
+/// Parses a `grpc-timeout` value: up to eight digits followed by a unit.
 fn grpc_timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -138,14 +143,15 @@ fn grpc_timeout(text: &str) -> Option<Duration> {
     }
 }
 
-/// Asks and takes the answer of the given kind out of it, or ends the call with a status.
+/// Forwards a request and unwraps the response of the same kind. Evaluates to a `Result` with a
+/// gRPC `Status` as its error.
 macro_rules! ask {
     ($edge:expr, $group:expr, $patience:expr, $kind:ident ( $request:expr )) => {{
         let request = ::pb::raft::v1::forward_call::Request::$kind($request);
         match $edge.ask($group, request, $patience).await {
             Ok(::pb::raft::v1::forward_answer::Response::$kind(answer)) => Ok(answer),
             Ok(_) => Err($crate::errors::status($crate::errors::internal(
-                "the owner answered another call",
+                "the leader's response does not match the request type",
             ))),
             Err(refusal) => Err($crate::errors::status(refusal)),
         }
@@ -164,14 +170,14 @@ mod tests {
     }
 
     #[test]
-    fn a_call_waits_ten_seconds_at_most() {
+    fn timeout_is_capped_at_ten_seconds() {
         assert_eq!(time(&MetadataMap::new()), Duration::from_secs(10));
         assert_eq!(time(&with_timeout("1H")), Duration::from_secs(10));
         assert_eq!(time(&with_timeout("soon")), Duration::from_secs(10));
     }
 
     #[test]
-    fn a_call_gives_up_a_round_trip_before_its_client_does() {
+    fn edge_times_out_one_round_trip_before_the_client() {
         let furthest = Duration::from_millis(220);
         for seconds in 1..=10 {
             let answered = time(&with_timeout(&format!("{seconds}S"))) + furthest;

@@ -1,6 +1,8 @@
-//! `ClusterService` at the edge.
-//! Promise: a plan is checked here, without asking anybody; only its version in force is asked for.
-//! Not here: the form of a plan (`wire::floor`), bringing it into force (the control group).
+//! The edge implementation of `ClusterService`.
+//!
+//! A routing configuration is validated locally; only the active version is fetched from the
+//! control group, for comparison. `codec` defines the file format and the control group activates
+//! new versions.
 
 use pb::api::v1::*;
 use rpc::api::v1::cluster_service_server::ClusterService;
@@ -11,11 +13,11 @@ use super::calls::{CONTROL_GROUP, ask, patience};
 use crate::errors::status;
 use crate::{check, hours, limits, plan_changes};
 
-/// `ClusterService` of one node.
+/// Implements `ClusterService` on one node.
 #[derive(Clone)]
 pub struct Clusters(pub Edge);
 
-/// Asks the node that a request names, and takes the answer of the given kind out.
+/// Sends an admin request to the node that it names and unwraps the response of the same kind.
 macro_rules! act {
     ($edge:expr, $kind:ident ( $request:expr )) => {{
         let request = $request;
@@ -27,14 +29,14 @@ macro_rules! act {
                 Ok(Response::new(answer))
             }
             Ok(_) => Err(status(crate::errors::internal(
-                "the node answered another call",
+                "the node's response does not match the request type",
             ))),
             Err(refusal) => Err(status(refusal)),
         }
     }};
 }
 
-/// The result of one RPC.
+/// The result of a unary RPC.
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -70,7 +72,8 @@ impl ClusterService for Clusters {
             patience,
             GetFloorPlan(GetFloorPlanRequest { version: 0 })
         );
-        // Without the control group the cell's adopted plan is the best that is known.
+        // If the control group is unreachable, fall back to the configuration that the local cell
+        // has adopted.
         let (current_version, current) = match in_force {
             Ok(plan) => (plan.version, wire::floor::parse_unchecked(&plan.toml).ok()),
             Err(_) => match self.0.floor().plan() {

@@ -1,6 +1,7 @@
-//! `ConversationService` at the edge.
-//! Promise: checks what needs no state, then asks the conversation's cell.
-//! Not here: what happens there (`owner`).
+//! The edge implementation of `ConversationService`.
+//!
+//! Each call is validated and then forwarded to the conversation's cell. The handlers are in
+//! `leader`.
 
 use pb::api::v1::{
     AttachRequest, AttachResponse, CloseRequest, CloseResponse, GetTranscriptRequest,
@@ -19,7 +20,7 @@ use crate::check;
 use crate::errors::status;
 use crate::metrics::asked;
 
-/// `ConversationService` of one node.
+/// Implements `ConversationService` on one node.
 #[derive(Clone)]
 pub struct Conversations(pub Edge);
 

@@ -1,4 +1,4 @@
-//! Claims about unary calls at the edge; the test is the owner.
+//! Tests for unary calls at the edge. The test acts as the cell leader.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn an_open() -> OpenRequest {
 }
 
 #[tokio::test]
-async fn an_open_goes_to_the_customers_cell_and_its_answer_names_other_endpoints() {
+async fn open_is_routed_to_customers_cell_and_returns_endpoints() {
     let (edge, fake) = edge();
     let answer = OpenResponse {
         conversation_id: "c1-7".into(),
@@ -43,7 +43,7 @@ async fn an_open_goes_to_the_customers_cell_and_its_answer_names_other_endpoints
     };
     fake.answers
         .lock()
-        .expect("no panic")
+        .expect("lock is not poisoned")
         .push_back(Ok(forward_answer::Response::Open(answer)));
     let mut request = Request::new(an_open());
     request.set_timeout(Duration::from_secs(2));
@@ -56,7 +56,7 @@ async fn an_open_goes_to_the_customers_cell_and_its_answer_names_other_endpoints
         (opened.conversation_id.as_str(), opened.endpoints),
         ("c1-7", vec![elsewhere()])
     );
-    let calls = fake.calls.lock().expect("no panic");
+    let calls = fake.calls.lock().expect("lock is not poisoned");
     assert_eq!(
         (calls[0].group, calls[0].site.as_str(), calls[0].deadline_ms),
         (1, "fra", 1_500)
@@ -64,7 +64,7 @@ async fn an_open_goes_to_the_customers_cell_and_its_answer_names_other_endpoints
 }
 
 #[tokio::test]
-async fn what_the_edge_refuses_is_never_asked() {
+async fn invalid_request_is_not_forwarded() {
     let (edge, fake) = edge();
     let conversations = Conversations(edge);
     let empty = SendRequest {
@@ -88,24 +88,24 @@ async fn what_the_edge_refuses_is_never_asked() {
     let refused = conversations
         .send(Request::new(nowhere))
         .await
-        .expect_err("not an id");
+        .expect_err("malformed conversation ID");
     assert_eq!(
         refused
             .get_error_details()
             .error_info()
-            .expect("why")
+            .expect("has error details")
             .metadata["field"],
         "conversation_id"
     );
-    assert!(fake.calls.lock().expect("no panic").is_empty());
+    assert!(fake.calls.lock().expect("lock is not poisoned").is_empty());
 }
 
 #[tokio::test]
-async fn a_refusal_of_the_owner_keeps_its_reason_and_hint() {
+async fn leader_refusal_keeps_its_reason_and_retry_hint() {
     let (edge, fake) = edge();
     fake.answers
         .lock()
-        .expect("no panic")
+        .expect("lock is not poisoned")
         .push_back(Err(errors::not_leader(Some("sha-n1"))));
     let refused = Conversations(edge)
         .open(Request::new(an_open()))
@@ -119,7 +119,7 @@ async fn a_refusal_of_the_owner_keeps_its_reason_and_hint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_without_an_answer_may_have_been_done_if_it_changes_something() {
+async fn timeout_is_outcome_unknown_for_writes_and_quorum_lost_for_reads() {
     let (edge, fake) = edge();
     fake.silent.store(true, Ordering::Relaxed);
     let conversations = Conversations(edge);
@@ -146,7 +146,7 @@ async fn a_call_without_an_answer_may_have_been_done_if_it_changes_something() {
 }
 
 #[tokio::test]
-async fn a_unary_act_is_asked_as_the_act_of_the_stream() {
+async fn unary_action_is_forwarded_as_stream_action() {
     let (edge, fake) = edge();
     let done = WorkDone {
         conversation_id: "c1-7".into(),
@@ -159,7 +159,7 @@ async fn a_unary_act_is_asked_as_the_act_of_the_stream() {
     };
     fake.answers
         .lock()
-        .expect("no panic")
+        .expect("lock is not poisoned")
         .push_back(Ok(forward_answer::Response::Work(answer)));
     let agents = Agents(edge);
     let accept = AcceptOfferRequest {
@@ -175,7 +175,7 @@ async fn a_unary_act_is_asked_as_the_act_of_the_stream() {
         .expect("taken")
         .into_inner();
     assert_eq!(accepted.owner_epoch, 4);
-    let asked = fake.calls.lock().expect("no panic")[0].request.clone();
+    let asked = fake.calls.lock().expect("lock is not poisoned")[0].request.clone();
     let expected = WorkRequest {
         request: Some(work_request::Request::Accept(accept.clone())),
     };
@@ -192,7 +192,7 @@ async fn a_unary_act_is_asked_as_the_act_of_the_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_floor_stream_prints_its_index_and_ends_with_endpoints_when_the_node_drains() {
+async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
     let (edge, _fake) = edge();
     let floors = Floors(edge.clone());
     let mut views = floors
@@ -204,7 +204,7 @@ async fn a_floor_stream_prints_its_index_and_ends_with_endpoints_when_the_node_d
         .next()
         .await
         .expect("a view")
-        .expect("no status")
+        .expect("no error status")
         .response
         .expect("a response");
     let watch_floor_response::Response::Floor(view) = first else {
@@ -216,7 +216,7 @@ async fn a_floor_stream_prints_its_index_and_ends_with_endpoints_when_the_node_d
         .next()
         .await
         .expect("an end")
-        .expect("no status")
+        .expect("no error status")
         .response
         .expect("a response");
     let watch_floor_response::Response::Ended(ended) = last else {
@@ -229,7 +229,7 @@ async fn a_floor_stream_prints_its_index_and_ends_with_endpoints_when_the_node_d
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_floor_on_which_nothing_happens_is_shown_again_within_the_time_that_was_told() {
+async fn idle_stats_stream_sends_update_within_advertised_interval() {
     for every_ms in [250, 0, 60_000] {
         let (edge, _fake) = edge();
         let floors = Floors(edge);
@@ -239,19 +239,19 @@ async fn a_floor_on_which_nothing_happens_is_shown_again_within_the_time_that_wa
         });
         let views = floors.watch_floor(request).await.expect("on");
         let mut views = views.into_inner();
-        let first = views.next().await.expect("a view").expect("no status");
+        let first = views.next().await.expect("a view").expect("no error status");
         let within = Duration::from_millis(first.next_within_ms);
         let second = tokio::time::timeout(within, views.next()).await;
-        let second = second.expect("in time").expect("a view");
+        let second = second.expect("no timeout").expect("a view");
         assert_eq!(
-            second.expect("no status").next_within_ms,
+            second.expect("no error status").next_within_ms,
             first.next_within_ms
         );
     }
 }
 
 #[tokio::test]
-async fn a_node_is_asked_by_its_name_and_a_name_of_control_characters_is_refused() {
+async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
     let (edge, fake) = edge();
     let answer = GetLogLevelResponse {
         level: Some(LogLevelView {
@@ -260,7 +260,7 @@ async fn a_node_is_asked_by_its_name_and_a_name_of_control_characters_is_refused
         }),
     };
     let answered = Ok(forward_answer::Response::GetLogLevel(answer.clone()));
-    fake.answers.lock().expect("no panic").push_back(answered);
+    fake.answers.lock().expect("lock is not poisoned").push_back(answered);
     let ask = |node: &str| {
         let request = Request::new(GetLogLevelRequest { node: node.into() });
         let clusters = Clusters(edge.clone());
@@ -268,7 +268,7 @@ async fn a_node_is_asked_by_its_name_and_a_name_of_control_characters_is_refused
     };
     let told = ask("fra-n1").await.expect("an answer").into_inner();
     assert_eq!(told, answer);
-    assert_eq!(fake.acts.lock().expect("no panic")[0].0, "fra-n1");
-    let refused = ask("fra\n").await.expect_err("no name");
+    assert_eq!(fake.acts.lock().expect("lock is not poisoned")[0].0, "fra-n1");
+    let refused = ask("fra\n").await.expect_err("invalid node name");
     assert_eq!(reason_of(&refused), "FIELD_INVALID");
 }

@@ -1,7 +1,8 @@
-//! Why an agent has no work, or no more, over all cells.
-//! Promise: the agent's own cell says what the agent can take, every cell what waits in its lines; a cell that does not answer
-//! is named.
-//! Not here: the reasons within one cell (`domain`), sentences (`cli`).
+//! Explains why an agent is not receiving work, using data from all cells.
+//!
+//! The agent's home cell reports what the agent can accept, and every cell reports what is waiting
+//! in its queues. Cells that do not respond are listed in `missing_cells`. The ACD determines the
+//! causes within one cell and the CLI turns them into sentences.
 
 use std::cmp::Reverse;
 
@@ -14,11 +15,12 @@ use tonic::Status;
 use super::Floors;
 use super::calls::{Patience, ask};
 
-/// Decisions that are shown of all cells together, as many as of one.
+/// Maximum number of routing decisions in the merged response, the same as for a single cell.
 const RECEIPTS_MAX: usize = domain::cell::explain::MENTIONS_MAX;
 
 impl Floors {
-    /// Asks the agent's own cell, and all others for what waits there.
+    /// Queries the agent's home cell, then all other cells for their waiting work, and merges the
+    /// responses.
     pub(super) async fn explain(
         &self,
         request: ExplainAgentRequest,
@@ -52,7 +54,7 @@ impl Floors {
     }
 }
 
-/// What the agent's own cell says, with what waits and was decided in the others.
+/// Merges the other cells' waiting work and routing decisions into the home cell's response.
 fn joined(
     mut own: ExplainAgentResponse,
     others: Vec<(String, ExplainAgentResponse)>,
@@ -64,7 +66,7 @@ fn joined(
         });
         let work: Vec<WaitingWork> = work.collect();
         own.work.extend(work);
-        // Each cell counts its own time.
+        // Each cell has its own clock, so convert timestamps to the home cell's time.
         let decided = other.receipts.into_iter().map(|mut one| {
             if let Some(receipt) = &mut one.receipt {
                 let ago_ms = other.at_ms.saturating_sub(receipt.at_ms);
@@ -93,7 +95,8 @@ fn joined(
     own
 }
 
-/// Work of another cell, to which the agent is not logged in: what the agent can take is known at home.
+/// Corrects the reason why an agent cannot take another cell's work. That cell sees the agent as
+/// unreachable, because only the home cell knows the agent's availability.
 fn seen_from_home(own: &ExplainAgentResponse, mut work: WaitingWork) -> WaitingWork {
     if work.why() != WhyNot::Unreachable {
         return work;

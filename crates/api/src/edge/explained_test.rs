@@ -1,4 +1,4 @@
-//! Claims about an explanation that is made of several cells.
+//! Tests for merging agent explanations from several cells.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::edge::fake::edge_of;
 use crate::edge::{Floors, Homes};
 use crate::errors;
 
-/// Three cells; every agent belongs to the first.
+/// Three cells. The first is the home cell of every agent.
 struct Three;
 
 impl Homes for Three {
@@ -59,7 +59,8 @@ fn decided(conversation_id: &str, at_ms: u64) -> AgentReceipt {
     }
 }
 
-/// An agent at work for whom nothing waits at home, and who has no units left for calls.
+/// Returns the home cell's response for a working agent with no local work waiting and no capacity
+/// left for voice.
 fn at_home() -> ExplainAgentResponse {
     let verdict = |channel: &str, why: WhyNot| ChannelVerdict {
         channel: channel.into(),
@@ -84,7 +85,7 @@ fn at_home() -> ExplainAgentResponse {
 
 async fn explained(answers: Vec<ports::CallAnswer>) -> ExplainAgentResponse {
     let (edge, fake) = edge_of(Arc::new(Three));
-    fake.answers.lock().expect("no panic").extend(answers);
+    fake.answers.lock().expect("lock is not poisoned").extend(answers);
     let request = Request::new(ExplainAgentRequest {
         agent: "ana".into(),
     });
@@ -93,7 +94,7 @@ async fn explained(answers: Vec<ports::CallAnswer>) -> ExplainAgentResponse {
 }
 
 #[tokio::test]
-async fn what_waits_elsewhere_is_told_with_what_the_agent_can_take_at_home() {
+async fn remote_work_is_explained_with_home_cell_availability() {
     let there = ExplainAgentResponse {
         at_ms: 50_000,
         work: vec![
@@ -107,7 +108,7 @@ async fn what_waits_elsewhere_is_told_with_what_the_agent_can_take_at_home() {
     let silent = errors::outcome_unknown();
     let answers = [at_home(), there].map(|answer| Ok(Answer::ExplainAgent(answer)));
     let told = explained(answers.into_iter().chain([Err(silent)]).collect()).await;
-    assert_eq!(told.causes, [], "something waits");
+    assert_eq!(told.causes, [], "work is waiting in another cell");
     let why = told.work.iter();
     let why: Vec<_> = why
         .map(|work| (&*work.cell, &*work.channel, work.why()))
@@ -121,12 +122,12 @@ async fn what_waits_elsewhere_is_told_with_what_the_agent_can_take_at_home() {
         ]
     );
     let newest_first = [decided("c2-9", 990_000), decided("c1-7", 940_000)];
-    assert_eq!(told.receipts, newest_first, "each 10 s and 60 s ago");
+    assert_eq!(told.receipts, newest_first, "the decisions are 10 s and 60 s old");
     assert_eq!(told.missing_cells, ["cell 3"]);
 }
 
 #[tokio::test]
-async fn nothing_waits_where_no_cell_has_anything() {
+async fn reports_nothing_waiting_when_all_cells_are_empty() {
     let nothing = || Ok(Answer::ExplainAgent(ExplainAgentResponse::default()));
     let home = Ok(Answer::ExplainAgent(at_home()));
     let told = explained(vec![home, nothing(), nothing()]).await;

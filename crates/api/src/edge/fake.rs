@@ -1,6 +1,5 @@
-//! An edge for tests: its owner is the test itself.
-//! Promise: everything that the edge asks is seen by the test in order.
-//! Not here: a cluster.
+//! A test edge with no cluster behind it. The test acts as the leader and sees every forwarded
+//! request in order.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,18 +22,18 @@ use tonic::Status;
 
 use super::{Edge, EdgeParts, Floor, FloorDetail, Homes, OneCell, Streams};
 
-/// The owner's ends of a stream.
+/// The leader's ends of a forwarded stream.
 pub(crate) struct Owned {
     pub first: ForwardUp,
     pub up: mailbox::Receiver<StreamUp>,
     pub down: mailbox::Sender<StreamDown>,
 }
 
-/// What the test steers.
+/// Fake edge dependencies that record requests and return responses scripted by the test.
 #[derive(Default)]
 pub(crate) struct Fake {
     pub calls: Mutex<Vec<ForwardCall>>,
-    /// What was asked of which node.
+    /// The admin requests received, each with its target node.
     pub acts: Mutex<Vec<(String, forward_call::Request)>>,
     pub answers: Mutex<VecDeque<CallAnswer>>,
     pub refuse_open: Mutex<Option<Refusal>>,
@@ -47,24 +46,24 @@ pub(crate) struct Fake {
 #[async_trait::async_trait]
 impl Door for Fake {
     async fn call(&self, call: ForwardCall) -> CallAnswer {
-        self.calls.lock().expect("no panic").push(call);
+        self.calls.lock().expect("lock is not poisoned").push(call);
         if self.silent.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
         self.answers
             .lock()
-            .expect("no panic")
+            .expect("lock is not poisoned")
             .pop_front()
-            .expect("the test gives an answer")
+            .expect("the test queued a response")
     }
 
     async fn open(&self, first: ForwardUp) -> Result<Opened, Refusal> {
-        if let Some(refusal) = self.refuse_open.lock().expect("no panic").take() {
+        if let Some(refusal) = self.refuse_open.lock().expect("lock is not poisoned").take() {
             return Err(refusal);
         }
         let (up, up_end) = mailbox::bounded("fake.up", 8);
         let (down_end, mut down) = mailbox::bounded("fake.down", 8);
-        self.opened.lock().expect("no panic").push_back(Owned {
+        self.opened.lock().expect("lock is not poisoned").push_back(Owned {
             first,
             up: up_end,
             down: down_end,
@@ -76,9 +75,9 @@ impl Door for Fake {
                 {}
             };
             let lane = Lane::new("edge", tokio::runtime::Handle::current());
-            let pulling = lane.spawn("fake owner", pulling).abort_on_drop();
+            let pulling = lane.spawn("fake leader", pulling).abort_on_drop();
             Box::pin(futures::stream::poll_fn(move |context| {
-                // The owner stops reading when its stream is dropped.
+                // The leader stops reading when its stream is dropped.
                 let _ = &pulling;
                 down.poll_next_unpin(context)
             }))
@@ -86,7 +85,7 @@ impl Door for Fake {
     }
 }
 
-/// A node of another site.
+/// Returns the endpoint of a node at another site.
 pub(crate) fn elsewhere() -> Endpoint {
     Endpoint {
         site: "sha".into(),
@@ -152,9 +151,9 @@ impl Operator for Fake {
 impl Hands for Fake {
     async fn act(&self, node: &str, request: forward_call::Request) -> CallAnswer {
         let asked = (node.to_owned(), request);
-        self.acts.lock().expect("no panic").push(asked);
-        let answer = self.answers.lock().expect("no panic").pop_front();
-        answer.expect("the test gives an answer")
+        self.acts.lock().expect("lock is not poisoned").push(asked);
+        let answer = self.answers.lock().expect("lock is not poisoned").pop_front();
+        answer.expect("the test queued a response")
     }
 }
 
@@ -177,12 +176,12 @@ impl Floor for Fake {
     }
 }
 
-/// An edge of one cell and what steers it.
+/// Returns an edge for a single cell, and the fake that controls it.
 pub(crate) fn edge() -> (Edge, Arc<Fake>) {
     edge_of(Arc::new(OneCell(CellId(1))))
 }
 
-/// An edge and what steers it.
+/// Returns an edge that uses the given cell locator, and the fake that controls it.
 pub(crate) fn edge_of(homes: Arc<dyn Homes>) -> (Edge, Arc<Fake>) {
     let fake = Arc::new(Fake::default());
     let edge = Edge::new(EdgeParts {
@@ -200,13 +199,13 @@ pub(crate) fn edge_of(homes: Arc<dyn Homes>) -> (Edge, Arc<Fake>) {
     (edge, fake)
 }
 
-/// The client's end of a stream.
+/// The client's sending end of a stream.
 pub(crate) struct Client<Up>(pub mailbox::Sender<Result<Up, Status>>);
 
-/// A client's messages on their way in.
+/// The edge's receiving end of a client's stream.
 pub(crate) struct Sent<Up>(mailbox::Receiver<Result<Up, Status>>);
 
-/// A client and what the edge reads of it.
+/// Returns a connected pair: the client's sender and the stream that the edge reads.
 pub(crate) fn client<Up>() -> (Client<Up>, Sent<Up>) {
     let (client, sent) = mailbox::bounded("fake.client", 64);
     (Client(client), Sent(sent))

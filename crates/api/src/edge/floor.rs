@@ -1,6 +1,8 @@
-//! `FloorService` at the edge.
-//! Promise: lists are linearizable, and name the cells that did not answer.
-//! Not here: counting (`domain`), the listings themselves (`owner`), the floor stream (`watching`).
+//! The edge implementation of `SupervisorService`.
+//!
+//! List calls query every cell and merge the results. They are linearizable and report the cells
+//! that did not respond. Per-cell listings are in `leader` and the statistics stream is in
+//! `stats_stream`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -21,20 +23,21 @@ use super::watching;
 use crate::errors::{internal, no_plan, partly_done, status};
 use crate::{check, convert, hours, limits};
 
-/// `FloorService` of one node.
+/// Implements `SupervisorService` on one node.
 #[derive(Clone)]
 pub struct Floors(pub Edge);
 
-/// What the cells have answered.
+/// The results of a request sent to several cells.
 pub(super) struct Answers<T> {
-    /// Of each cell that did.
+    /// The response of each cell that responded.
     pub(super) given: Vec<(CellId, T)>,
-    /// Those that did not, by name.
+    /// The names of the cells that did not respond.
     pub(super) missing: Vec<String>,
 }
 
 impl Floors {
-    /// All cells that run, as soon as they are known here; while the cluster forms the first one, which says so.
+    /// Returns all running cells, waiting until this node knows them. While the cluster is forming,
+    /// returns the first cell, which then reports that condition.
     pub(super) async fn cells(&self) -> Vec<CellId> {
         self.0.homes().settled().await;
         self.at_least_one(self.0.homes().cells())
@@ -47,10 +50,12 @@ impl Floors {
         }
     }
 
-    /// Asks these cells at once. One of several that nobody leads at present is named and left out.
+    /// Sends each request to its cell concurrently. A cell that currently has no leader is omitted
+    /// and listed as missing.
     ///
     /// # Errors
-    /// When none has an answer: the refusal of the first.
+    ///
+    /// Returns the first cell's refusal if no cell responds successfully.
     pub(super) async fn ask_each<T>(
         &self,
         asked: Vec<(CellId, Asked)>,
@@ -61,7 +66,7 @@ impl Floors {
             0 | 1 => patience,
             _ => patience.at_most(limits::CELLS_WAIT),
         };
-        // Whoever would name more cells is missing as well.
+        // If the list of cells may be incomplete, report its source as missing too.
         let untold = self.0.homes().untold();
         let asking = asked.into_iter().map(|(cell, request)| async move {
             let answer = self.0.ask(cell.0, request, patience).await;
@@ -75,9 +80,10 @@ impl Floors {
         for (cell, answer) in join_all(asking).await {
             match answer.map(&take) {
                 Ok(Some(answer)) => answers.given.push((cell, answer)),
-                Ok(None) => return Err(status(internal("the owner answered another call"))),
+                Ok(None) => return Err(status(internal("the leader's response does not match the request type"))),
                 Err(refusal) => {
-                    // A cell that says no has nothing of what is asked for.
+                    // A refusal without a retry hint means that the cell has no matching data, not
+                    // that it is missing.
                     if refusal.retry_after_ms > 0 {
                         answers.missing.push(self.0.homes().name_of(cell));
                     }
@@ -91,8 +97,10 @@ impl Floors {
         }
     }
 
-    /// Has every cell do the same, one that is about to run too. Asked again after an error it is done once in each.
-    /// `so_already` is how a cell refuses in which nothing is left to do.
+    /// Applies the same action in every cell, including cells that are about to start. A retry
+    /// after an error applies it only once per cell.
+    ///
+    /// `already_applied` is the refusal reason of a cell that is already in the requested state.
     async fn do_in_each(
         &self,
         request: Asked,
@@ -111,8 +119,8 @@ impl Floors {
     }
 }
 
-/// What became of an act that every cell was to do, from what each says. While one has done it, or may have, nobody is told
-/// that it was certainly not done.
+/// Combines the per-cell results of a broadcast action. If any cell applied the action, or may
+/// have, the result never claims that it was not applied.
 fn done_in_each(
     said: Vec<(String, Result<(), Refusal>)>,
     so_already: ErrorReason,
@@ -135,7 +143,7 @@ fn done_in_each(
     }
 }
 
-/// Asks every cell the same, or each from its own place on.
+/// Sends one request to each cell and unwraps the responses of the same kind.
 macro_rules! ask_each {
     ($floors:expr, $patience:expr, $kind:ident, $asked:expr) => {{
         let asked = $asked.map(|(cell, request)| (cell, Asked::$kind(request)));
@@ -147,7 +155,7 @@ macro_rules! ask_each {
     }};
 }
 
-/// The result of one RPC.
+/// The result of a unary RPC.
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -214,10 +222,11 @@ impl FloorService for Floors {
             missing_cells: answers.missing,
             ..ListAgentsResponse::default()
         };
-        // Every cell has all names of the plan; what it says of its own agents counts.
-        // The page ends where the first of them has ended its own, whoever of those names is at home in a silent cell.
+        // Every cell lists all configured agents, but only an agent's home cell is authoritative.
+        // The merged page ends at the earliest page end of any cell, even if some agents on it
+        // belong to a cell that did not respond.
         let mut ends: Option<String> = None;
-        // Homes of agents that were not asked, since they do not run yet.
+        // Home cells that were not queried because they are not running yet.
         let mut forming = BTreeSet::new();
         for (cell, answer) in answers.given {
             shown.applied_index += answer.applied_index;
@@ -266,7 +275,8 @@ impl FloorService for Floors {
         let mut shown = ask!(self.0, home.0, patience, GetAgent(request.clone()))?;
         let others = self.cells().await.into_iter().filter(|cell| *cell != home);
         let asked = others.map(|cell| (cell, request.clone()));
-        // What the agent has of other cells; one that does not answer hides no agent.
+        // Add the agent's conversations in other cells. The call still succeeds if those cells do
+        // not respond.
         if let Ok(answers) = ask_each!(self, patience, GetAgent, asked).await {
             let more = answers.given.into_iter();
             let more = more.flat_map(|(_, answer)| answer.conversations);

@@ -1,4 +1,4 @@
-//! Claims about what supervisors ask of all cells at once; the test is the owner of each.
+//! Tests for supervisor calls that fan out to all cells. The test acts as the leader of each cell.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::edge::Homes;
 use crate::edge::fake::{Fake, edge_of};
 use crate::errors::{domain, not_leader, outcome_unknown};
 
-/// Three cells; an agent is at home in the one that the name ends with.
+/// Three cells. An agent's home cell is the number at the end of the agent's name.
 struct Three;
 
 impl Homes for Three {
@@ -36,7 +36,7 @@ impl Homes for Three {
     }
 }
 
-/// One of them at a node that has just started, and knows of no other.
+/// The same cluster as seen by a newly started node that knows only the first cell.
 struct Young;
 
 impl Homes for Young {
@@ -66,27 +66,27 @@ impl Homes for Young {
 }
 
 #[tokio::test]
-async fn a_list_names_who_has_not_said_yet_which_cells_there_are() {
+async fn list_reports_control_group_missing_until_cells_are_known() {
     let (edge, fake) = edge_of(Arc::new(Young));
     let answer = Ok(Said::ListQueues(ListQueuesResponse::default()));
-    fake.answers.lock().expect("no panic").push_back(answer);
+    fake.answers.lock().expect("lock is not poisoned").push_back(answer);
     let floors = Floors(edge);
     let listed = floors.list_queues(Request::new(ListQueuesRequest {}));
-    let listed = listed.await.expect("the one that is known answers");
+    let listed = listed.await.expect("the known cell responds");
     assert_eq!(listed.into_inner().missing_cells, ["control"]);
 }
 
-/// A floor whose cells answer so, in order.
+/// Returns a supervisor service whose cells give these responses, in order.
 fn floors(answers: impl IntoIterator<Item = Result<Said, Refusal>>) -> (Floors, Arc<Fake>) {
     let (edge, fake) = edge_of(Arc::new(Three));
-    fake.answers.lock().expect("no panic").extend(answers);
+    fake.answers.lock().expect("lock is not poisoned").extend(answers);
     (Floors(edge), fake)
 }
 
 fn paused_already() -> Refusal {
     domain(&::domain::cell::refusal::Refusal::QueuePausedAlready {
-        queue: ::domain::ids::QueueId::new("sales").expect("a name"),
-        by: ::domain::ids::StaffId::new("mia").expect("a name"),
+        queue: ::domain::ids::QueueId::new("sales").expect("valid name"),
+        by: ::domain::ids::StaffId::new("mia").expect("valid name"),
         why: "maintenance".into(),
     })
 }
@@ -103,7 +103,7 @@ async fn pause(cells: [Result<(), Refusal>; 3]) -> Result<(), Status> {
     floors.pause_queue(Request::new(request)).await.map(drop)
 }
 
-/// The reason of a refusal and the cells that it names.
+/// Returns the reason of a refusal and its `cells` metadata.
 fn refused(answer: Result<(), Status>) -> (String, Option<String>) {
     let details = answer.expect_err("refused").get_error_details();
     let info = details.error_info().expect("an ErrorInfo").clone();
@@ -111,7 +111,7 @@ fn refused(answer: Result<(), Status>) -> (String, Option<String>) {
 }
 
 #[tokio::test]
-async fn a_queue_that_one_cell_has_paused_is_never_said_to_be_certainly_not_paused() {
+async fn partially_applied_pause_is_outcome_unknown() {
     let gone = || Err(not_leader(None));
     let unknown = "OUTCOME_UNKNOWN".to_owned();
     let partly = refused(pause([Ok(()), gone(), gone()]).await);
@@ -123,7 +123,7 @@ async fn a_queue_that_one_cell_has_paused_is_never_said_to_be_certainly_not_paus
 }
 
 #[tokio::test]
-async fn a_queue_is_paused_once_every_cell_has_it_paused_whoever_did_it() {
+async fn pause_succeeds_when_some_cells_are_already_paused() {
     let already = || Err(paused_already());
     assert!(pause([already(), Ok(()), already()]).await.is_ok());
     let before = refused(pause([already(), already(), already()]).await);
@@ -131,7 +131,7 @@ async fn a_queue_is_paused_once_every_cell_has_it_paused_whoever_did_it() {
 }
 
 #[tokio::test]
-async fn a_page_of_agents_who_are_at_home_in_a_silent_cell_leads_on_to_the_next_one() {
+async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
     let named = |agent: &str| AgentSummary {
         agent: agent.to_owned(),
         ..AgentSummary::default()
@@ -143,7 +143,7 @@ async fn a_page_of_agents_who_are_at_home_in_a_silent_cell_leads_on_to_the_next_
             ..ListAgentsResponse::default()
         }))
     };
-    // The second cell has not heard of `bo-3` yet.
+    // The second cell does not know `bo-3` yet.
     let pages = [
         page(["al-3", "bo-3"], "bo-3"),
         page(["al-3", "cy-2"], "cy-2"),
@@ -164,7 +164,7 @@ async fn a_page_of_agents_who_are_at_home_in_a_silent_cell_leads_on_to_the_next_
 }
 
 #[tokio::test]
-async fn a_list_of_agents_names_a_home_of_theirs_that_does_not_run_yet() {
+async fn agent_list_reports_home_cell_that_is_not_running_yet() {
     let named = |agent: &str| AgentSummary {
         agent: agent.to_owned(),
         ..AgentSummary::default()
@@ -183,7 +183,7 @@ async fn a_list_of_agents_names_a_home_of_theirs_that_does_not_run_yet() {
 }
 
 #[tokio::test]
-async fn a_queue_names_the_cells_whose_customers_it_does_not_count() {
+async fn get_queue_reports_missing_cells() {
     let shown = || Ok(Said::GetQueue(GetQueueResponse::default()));
     let (floors, _fake) = floors([shown(), Err(not_leader(None)), shown()]);
     let queue = "sales".to_owned();

@@ -1,7 +1,11 @@
-//! An agent's stream over all cells: what the agent's own cell says, joined with what others have for the agent.
-//! Promise: an act goes to the cell that judges it and is answered, also when the way there breaks; the snapshot is
-//! complete when every cell has said its part, or has not for a while; bounded by the number of cells.
-//! Not here: what a cell says (`owner::desk`), numbering (`work`), what the client has seen (`seen`).
+//! Merges an agent's streams from all cells into the single stream that the client sees.
+//!
+//! Each action is routed to the cell that handles it and always gets a response, even if the
+//! connection to that cell fails. The initial snapshot is complete when every cell has sent its
+//! part or a timeout expires. State is bounded by the number of cells.
+//!
+//! Each cell's stream comes from `leader::agent_session`. `agent_stream` numbers the responses, and
+//! `delivered` tracks what the client has received.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -25,16 +29,20 @@ use super::work::refused;
 use crate::errors::{exhausted, not_leader, outcome_unknown};
 use crate::{check, limits};
 
-/// Acts for other cells that one look at the client's messages may find.
+/// Maximum number of actions for remote cells that are buffered in one pass over the client's
+/// messages.
 const ASIDE_MAX: usize = 64;
-/// Turns without a word to the client before others may run.
+/// Maximum number of poll iterations without output before the stream yields to other tasks.
 const TURNS_MAX: usize = 64;
-/// Who has logged in is shown a complete snapshot by then, although a cell is without a leader: an election takes less.
+/// How long to wait for remote cells before declaring the snapshot complete without them. Longer
+/// than a leader election.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(5);
-/// A cell that could not be reached is asked again after this, doubled with each time up to the second, in milliseconds.
+/// Initial and maximum backoff before reconnecting to an unreachable cell, in milliseconds. The
+/// delay doubles with each attempt.
 const REST_MS: (u64, u64) = (250, 2_000);
 
-/// Joins to the stream of an agent's own cell what other cells have for the agent.
+/// Wraps the stream from an agent's home cell so that it also carries the agent's work in other
+/// cells.
 pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: Opened) -> Opened {
     let (edge, agent) = (edge.clone(), agent.to_owned());
     Opened::new(move |client| {
@@ -65,16 +73,16 @@ pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: Opened) -> O
     })
 }
 
-/// What the client asks of other cells than its own.
+/// Buffers the client's actions that are destined for cells other than the home cell.
 #[derive(Default)]
 struct Aside {
     acts: Mutex<VecDeque<(CellId, StreamUp)>>,
-    /// The client has ended its side: whether that was our fault.
+    /// Set when the client's request stream ends. The value is true if the server caused it.
     stopped: Mutex<Option<bool>>,
 }
 
 impl Aside {
-    /// Adds an act; false when there is no room for another one.
+    /// Buffers an action. Returns false if the buffer is now full.
     fn put(&self, cell: CellId, act: StreamUp) -> bool {
         let mut acts = self.acts.lock().unwrap_or_else(PoisonError::into_inner);
         acts.push_back((cell, act));
@@ -96,7 +104,8 @@ impl Aside {
     }
 }
 
-/// What the client sends to its own cell; the rest is put aside.
+/// The request stream to the home cell. Diverts actions for other cells into a
+/// `RemoteActionBuffer`.
 struct OwnUps {
     client: Ups,
     home: CellId,
@@ -105,7 +114,8 @@ struct OwnUps {
 }
 
 impl OwnUps {
-    /// The other cell that judges an act, if there is one, also where this node has not heard yet that it runs.
+    /// Returns the remote cell that handles an action, if any. Includes cells that this node does
+    /// not yet know to be running.
     fn elsewhere(&self, up: &StreamUp) -> Option<CellId> {
         let cell = act_of(up).and_then(check::judged_by)?;
         (cell != self.home && self.edge.homes().all_cells().contains(&cell)).then_some(cell)
@@ -130,7 +140,7 @@ impl Stream for OwnUps {
                 return Poll::Ready(Some(up));
             };
             if !self.aside.put(cell, up) {
-                // Whoever pulls this empties it before the next look.
+                // The fan-in drains the buffer before it polls this stream again.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -156,7 +166,7 @@ fn act_of(up: &StreamUp) -> Option<&pb::api::v1::work_request::Request> {
     }
 }
 
-/// How other cells are asked for what they have.
+/// Opens streams to remote cells on behalf of one agent session.
 struct Way {
     edge: Edge,
     agent: String,
@@ -185,7 +195,8 @@ impl Way {
         opening.boxed()
     }
 
-    /// How long a cell that could not be reached rests. Sessions differ, so agents do not come back all at once.
+    /// Returns the backoff timer for reconnecting to a cell. The session number adds jitter so that
+    /// agents do not all reconnect together.
     fn rest(&self, tries: u32) -> Pin<Box<Sleep>> {
         let doubled = REST_MS.0.saturating_mul(1 << tries.min(8));
         let rest_ms = doubled.min(REST_MS.1) + self.session % REST_MS.0;
@@ -193,32 +204,33 @@ impl Way {
     }
 }
 
-/// Another cell that has, or may have, something for the agent.
+/// The stream to a remote cell that has, or may have, work for the agent.
 struct Guest {
     cell: CellId,
     path: Path,
-    /// The agent's own cell has given units for work there.
+    /// True if the home cell has reserved agent capacity for work in this cell.
     expected: bool,
-    /// The cell was asked with that knowledge.
+    /// The value of `expected` that was sent when the stream was last opened.
     told: bool,
-    /// It has said once all that it has.
+    /// True once the cell has sent a complete snapshot.
     settled: bool,
     tries: u32,
     seen: Seen,
-    /// Acts that are not answered, by request id, as they are given back when the way breaks.
+    /// Actions awaiting a response, by request ID. Each is stored as the refusal to return if the
+    /// connection fails.
     asked: BTreeMap<String, WorkRefused>,
 }
 
 enum Path {
-    /// The cell has not answered yet.
+    /// Waiting for the cell to accept the stream.
     Opening(Opening),
     On {
         downs: Downs,
         ups: mailbox::Sender<StreamUp>,
     },
-    /// The way broke, or nobody leads the cell.
+    /// Waiting to reconnect because the connection failed or the cell has no leader.
     Resting(Pin<Box<Sleep>>),
-    /// There is nothing for the agent.
+    /// Closed because the cell has no work for the agent.
     Idle,
 }
 
@@ -236,7 +248,8 @@ impl Guest {
         }
     }
 
-    /// Work there is on its way to the agent.
+    /// Records that the cell is about to have work for the agent, and opens the stream if it is
+    /// idle.
     fn expect(&mut self, way: &Way) {
         self.expected = true;
         if matches!(self.path, Path::Idle) {
@@ -249,7 +262,7 @@ impl Guest {
         self.path = Path::Opening(way.open(self.cell, self.expected));
     }
 
-    /// Moves on by one step; ready when there was one.
+    /// Advances the connection by one step. Returns `Ready` if it made progress.
     fn poll(
         &mut self,
         way: &Way,
@@ -295,7 +308,8 @@ impl Guest {
                 out.extend(self.seen.complete().into_iter().map(told));
                 return;
             }
-            // Nothing is there, or the client has ended its side and everything is answered.
+            // The cell ends the stream when it has no work for the agent, or when the client has
+            // half-closed and every action has a response.
             Response::Ended(_) if self.expected && !self.told => return self.open(way),
             Response::Ended(_) => {
                 self.give_back(out);
@@ -309,7 +323,8 @@ impl Guest {
         out.push_back(told(response));
     }
 
-    /// The cell is gone for good, and with it all that it had for the agent.
+    /// Handles an abandoned cell by withdrawing all of its conversations and offers from the
+    /// client.
     fn lost(&mut self, out: &mut VecDeque<StreamDown>) {
         self.give_back(out);
         self.seen.begin();
@@ -327,7 +342,8 @@ impl Guest {
         self.tries = self.tries.saturating_add(1);
     }
 
-    /// What was asked may have been done: the client asks again with the same ids.
+    /// Fails all pending actions with `OUTCOME_UNKNOWN`. They may have been applied, so the client
+    /// retries with the same request IDs.
     fn give_back(&mut self, out: &mut VecDeque<StreamDown>) {
         let unanswered = std::mem::take(&mut self.asked).into_values();
         out.extend(unanswered.map(|asked| {
@@ -338,14 +354,14 @@ impl Guest {
         }));
     }
 
-    /// Passes an act on, or refuses it with a retry hint.
+    /// Forwards an action to the cell, or refuses it with a retry hint.
     fn ask(&mut self, way: &Way, up: StreamUp, out: &mut VecDeque<StreamDown>) {
         let Some(act) = act_of(&up) else {
             return;
         };
         let request_id = check::described(act).request_id.to_owned();
         let refuse = |why| refused(act, why).response;
-        let full = || exhausted("acts under way", limits::STREAM_ACTS_MAX);
+        let full = || exhausted("pending actions", limits::STREAM_ACTS_MAX);
         let given_back = match &self.path {
             Path::On { .. } if self.asked.len() >= limits::STREAM_ACTS_MAX => refuse(full()),
             Path::On { ups, .. } => {
@@ -365,7 +381,7 @@ impl Guest {
             }
             _ => refuse(not_leader(None)),
         };
-        // A marker has no id, and nobody waits for it.
+        // An indicator has no request ID, and the client expects no response to it.
         out.extend(given_back.filter(|_| !request_id.is_empty()).map(told));
         self.expect(way);
     }
@@ -373,7 +389,8 @@ impl Guest {
     fn stop(&mut self, our_fault: bool) {
         match &self.path {
             Path::On { ups, .. } if !self.asked.is_empty() => {
-                // A full mailbox is read to its end, which says the same.
+                // If the mailbox is full, the leader reads it to its end, which has the same
+                // effect.
                 drop(ups.try_send(StreamUp::Stop { our_fault }));
             }
             _ => self.path = Path::Idle,
@@ -381,7 +398,7 @@ impl Guest {
     }
 }
 
-/// All cells of one agent's stream.
+/// The merged response stream of one agent across all cells.
 struct Joined {
     way: Way,
     home: CellId,
@@ -389,14 +406,15 @@ struct Joined {
     aside: Arc<Aside>,
     guests: BTreeMap<CellId, Guest>,
     out: VecDeque<StreamDown>,
-    /// The own cell has said everything; until then it is waited for the others.
+    /// Set once the home cell's snapshot is complete. The timer bounds the wait for the remote
+    /// cells.
     ready: Option<Pin<Box<Sleep>>>,
-    /// The cells without whose part the snapshot was called complete.
+    /// The cells whose part was missing when the snapshot was declared complete.
     silent: BTreeSet<CellId>,
-    /// The own cell's last word, kept until acts elsewhere are answered.
+    /// The home cell's final message, withheld until all actions in remote cells have a response.
     last: Option<StreamDown>,
     over: bool,
-    /// Who is heard first changes, so that none keeps the others from being heard.
+    /// Alternates the polling order so that neither the home cell nor the remote cells are starved.
     others_first: bool,
 }
 
@@ -463,7 +481,8 @@ impl Joined {
         heard
     }
 
-    /// Passes on what was put aside.
+    /// Forwards the buffered actions, and any stop signal, to the remote cells. Returns true if
+    /// there were any.
     fn pass_on(&mut self) -> bool {
         let acts = self.aside.take();
         let any = !acts.is_empty();
@@ -487,7 +506,8 @@ impl Joined {
         self.out.push_back(told(Response::Ready(ready)));
     }
 
-    /// Says what has waited for other cells.
+    /// Emits the `Ready` or final message once it no longer has to wait for remote cells. Returns
+    /// true if it emitted one.
     fn settle(&mut self, context: &mut Context<'_>) -> bool {
         if let Some(wait) = &mut self.ready {
             let silent = self.guests.values().filter(|guest| !guest.settled);

@@ -1,4 +1,4 @@
-//! Claims about an agent's stream over two cells; the test is the client and both cells.
+//! Tests for an agent stream that spans two cells. The test acts as the client and both cells.
 
 use domain::ids::CellId;
 use pb::api::v1::work_request::Request as Act;
@@ -16,7 +16,7 @@ use super::super::work::WorkKind;
 use super::*;
 use crate::errors::refusal;
 
-/// Cell 1 has all agents, cell 2 some customers.
+/// Cell 1 is the home of all agents. Cell 2 has customers.
 struct TwoCells;
 
 impl Homes for TwoCells {
@@ -46,12 +46,12 @@ struct Seat {
     responses: Responses<WorkResponse>,
     fake: Arc<Fake>,
     own: Owned,
-    /// The edge has to outlive its streams.
+    /// Keeps the edge alive, because it must outlive its streams.
     _edge: Edge,
 }
 
 impl Seat {
-    /// The stream of an agent who is welcomed in cell 1.
+    /// Opens the stream of an agent and completes the login in cell 1.
     async fn take() -> Self {
         let (edge, fake) = edge_of(Arc::new(TwoCells));
         let (client, sent) = client();
@@ -89,32 +89,33 @@ impl Seat {
         seat
     }
 
-    /// The next stream that the edge opens; the client reads meanwhile, and hears nothing.
+    /// Waits for the edge to open its next stream, asserting that the client receives nothing
+    /// meanwhile.
     async fn opened(&mut self) -> Owned {
         for _ in 0..1_000 {
-            if let Some(owned) = self.fake.opened.lock().expect("no panic").pop_front() {
+            if let Some(owned) = self.fake.opened.lock().expect("lock is not poisoned").pop_front() {
                 return owned;
             }
             let heard = timeout(Duration::from_millis(10), self.responses.next()).await;
-            assert!(heard.is_err(), "nothing is due: {heard:?}");
+            assert!(heard.is_err(), "unexpected response: {heard:?}");
         }
-        panic!("the edge opens nothing")
+        panic!("the edge did not open a stream")
     }
 
-    /// What another cell was asked for.
+    /// Waits for the edge to open a stream to cell 2, and returns the request and the stream.
     async fn asked(&mut self) -> (GuestRequest, Owned) {
         let owned = self.opened().await;
         assert_eq!(owned.first.group, 2);
         match owned.first.request.clone() {
             Some(forward_up::Request::Guest(guest)) => (guest, owned),
-            other => panic!("not for a guest: {other:?}"),
+            other => panic!("expected a remote agent stream, got {other:?}"),
         }
     }
 
     async fn next(&mut self) -> Response {
         let next = timeout(Duration::from_secs(10), self.responses.next()).await;
         let next = next
-            .expect("in time")
+            .expect("no timeout")
             .expect("not ended")
             .expect("no error");
         next.response.expect("a response")
@@ -129,14 +130,15 @@ impl Seat {
         })));
     }
 
-    /// The next act that reaches a cell; the client reads meanwhile, and hears nothing.
+    /// Returns the request ID of the next action that reaches a cell, asserting that the client
+    /// receives nothing meanwhile.
     async fn heard_by(&mut self, owned: &mut Owned) -> String {
         let up = tokio::select! {
             biased;
             up = owned.up.recv() => up.expect("not ended"),
-            heard = self.responses.next() => panic!("nothing is due: {heard:?}"),
+            heard = self.responses.next() => panic!("unexpected response: {heard:?}"),
         };
-        let act = act_of(&up).expect("an act");
+        let act = act_of(&up).expect("an action");
         check::described(act).request_id.to_owned()
     }
 }
@@ -146,7 +148,7 @@ fn asks(act: Act) -> WorkRequest {
 }
 
 fn say(owned: &Owned, response: Response) {
-    owned.down.try_send(told(response)).expect("room");
+    owned.down.try_send(told(response)).expect("has capacity");
 }
 
 fn held(id: &str) -> Response {
@@ -167,7 +169,7 @@ fn done(request_id: &str) -> Response {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_snapshot_is_complete_when_every_cell_has_said_its_part() {
+async fn snapshot_completes_after_every_cell_is_ready() {
     let mut seat = Seat::take().await;
     let (asked, other) = seat.asked().await;
     assert_eq!(
@@ -186,7 +188,7 @@ async fn the_snapshot_is_complete_when_every_cell_has_said_its_part() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_without_a_leader_keeps_nobody_from_working() {
+async fn leaderless_cell_does_not_block_the_snapshot() {
     let mut seat = Seat::take().await;
     let (_, other) = seat.asked().await;
     drop(other);
@@ -195,12 +197,12 @@ async fn a_cell_without_a_leader_keeps_nobody_from_working() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_that_is_silent_is_named_until_it_has_said_its_part() {
+async fn unresponsive_cell_is_reported_until_it_is_ready() {
     let mut seat = Seat::take().await;
     let (_, other) = seat.asked().await;
     say(&seat.own, Response::Ready(WorkReady::default()));
     let Response::Ready(ready) = seat.next().await else {
-        panic!("the agent waits for ever");
+        panic!("expected Ready after the snapshot timeout");
     };
     assert_eq!(ready.silent_cells, [2]);
     say(&other, held("c2-9"));
@@ -210,7 +212,7 @@ async fn a_cell_that_is_silent_is_named_until_it_has_said_its_part() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_act_goes_to_the_cell_that_judges_it() {
+async fn action_is_routed_to_its_conversations_cell() {
     let mut seat = Seat::take().await;
     let (_, mut other) = seat.asked().await;
     say(&other, held("c2-9"));
@@ -225,7 +227,7 @@ async fn an_act_goes_to_the_cell_that_judges_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_asked_of_a_cell_whose_way_breaks_comes_back_and_its_work_is_shown_again() {
+async fn disconnect_fails_pending_actions_and_resends_snapshot() {
     let mut seat = Seat::take().await;
     let (_, mut other) = seat.asked().await;
     say(&other, held("c2-8"));
@@ -237,9 +239,9 @@ async fn what_was_asked_of_a_cell_whose_way_breaks_comes_back_and_its_work_is_sh
     assert_eq!(seat.heard_by(&mut other).await, "r-1");
     drop(other);
     let Response::Refused(refused) = seat.next().await else {
-        panic!("it is given back")
+        panic!("expected the pending action to be refused")
     };
-    let why = refused.refusal.expect("why");
+    let why = refused.refusal.expect("has error details");
     assert_eq!(why.reason(), ErrorReason::OutcomeUnknown);
     assert_eq!((&*refused.request_id, &*refused.draft), ("r-1", "good day"));
     assert!(matches!(seat.next().await, Response::Interrupted(_)));
@@ -249,12 +251,12 @@ async fn what_was_asked_of_a_cell_whose_way_breaks_comes_back_and_its_work_is_sh
     assert!(matches!(seat.next().await, Response::Conversation(_)));
     assert!(
         matches!(seat.next().await, Response::Gone(gone) if gone.conversation_id == "c2-8"),
-        "it ended meanwhile"
+        "c2-8 ended during the disconnect"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_that_had_nothing_is_asked_again_when_units_are_given_for_its_work() {
+async fn idle_cell_stream_reopens_after_a_reservation() {
     let mut seat = Seat::take().await;
     let (_, other) = seat.asked().await;
     say(&other, Response::Ready(WorkReady::default()));
@@ -263,13 +265,13 @@ async fn a_cell_that_had_nothing_is_asked_again_when_units_are_given_for_its_wor
     assert!(matches!(seat.next().await, Response::Ready(_)));
     let elsewhere = forward_down::Response::Elsewhere(WorkElsewhere { cell: 2 });
     let elsewhere = StreamDown::Message(Box::new(elsewhere));
-    seat.own.down.try_send(elsewhere).expect("room");
+    seat.own.down.try_send(elsewhere).expect("has capacity");
     let (asked, _other) = seat.asked().await;
     assert!(asked.expected);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offer_of_a_cell_that_is_gone_for_good_is_taken_back() {
+async fn offer_from_abandoned_cell_is_withdrawn() {
     let mut seat = Seat::take().await;
     let (_, other) = seat.asked().await;
     let offer = Offer {
@@ -278,8 +280,8 @@ async fn an_offer_of_a_cell_that_is_gone_for_good_is_taken_back() {
     };
     say(&other, Response::Offer(offer));
     assert!(matches!(seat.next().await, Response::Offer(_)));
-    let lost = refusal(ErrorReason::ConversationLost, "the cell was given up");
-    *seat.fake.refuse_open.lock().expect("no panic") = Some(lost);
+    let lost = refusal(ErrorReason::ConversationLost, "the cell was abandoned");
+    *seat.fake.refuse_open.lock().expect("lock is not poisoned") = Some(lost);
     drop(other);
     assert!(matches!(seat.next().await, Response::Interrupted(_)));
     assert!(matches!(seat.next().await, Response::OfferEnded(ended) if ended.offer_id == "o-1"));

@@ -1,6 +1,7 @@
-//! Lists of several cells as one.
-//! Promise: the order of each cell's list is kept; a token goes on exactly behind what was shown, in every cell.
-//! Not here: asking the cells (`floor`), counters (`convert`).
+//! Merges paginated lists from several cells.
+//!
+//! The merge preserves each cell's order. The page token resumes each cell exactly after the last
+//! row returned from it. `supervisor` queries the cells and `convert` merges counters.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,13 +11,15 @@ use pb::api::v1::{ConversationState, ConversationSummary, Refusal};
 
 use crate::errors::field_invalid;
 
-/// Where a list goes on in each cell; a cell that is not named has nothing more.
+/// The cursor at which a list resumes in each cell. A cell that is absent has no more rows.
 pub type Places = BTreeMap<CellId, String>;
 
-/// Reads a token of a list over these cells; without one it begins in all of them.
+/// Parses a page token for a list over `cells`. An empty token starts from the beginning in every
+/// cell.
 ///
 /// # Errors
-/// For what no list gave out.
+///
+/// Returns `FIELD_INVALID` if the token is malformed or names an unknown cell.
 pub fn places(cells: &[CellId], token: &str) -> Result<Places, Refusal> {
     if token.is_empty() {
         return Ok(cells.iter().map(|cell| (*cell, String::new())).collect());
@@ -27,26 +30,28 @@ pub fn places(cells: &[CellId], token: &str) -> Result<Places, Refusal> {
         cells.contains(&cell).then(|| (cell, place.to_owned()))
     };
     let places: Option<Places> = token.split(',').map(place).collect();
-    places.ok_or_else(|| field_invalid("page_token", "was not given out by a listing"))
+    places.ok_or_else(|| field_invalid("page_token", "is not valid; pass the next_page_token of the previous response, or leave it empty"))
 }
 
-/// The token with which a list goes on at these places.
+/// Encodes per-cell cursors as a page token.
 #[must_use]
 pub fn token(places: &Places) -> String {
     let parts = places.iter().map(|(cell, place)| format!("{cell}:{place}"));
     parts.collect::<Vec<_>>().join(",")
 }
 
-/// What one cell has given.
+/// One page of rows from one cell.
 pub(super) struct Part {
     pub(super) cell: CellId,
     pub(super) rows: Vec<ConversationSummary>,
-    /// Where it goes on behind them; empty at the end.
+    /// The cell's token for the next page, or empty if there are no more rows.
     pub(super) next: String,
 }
 
-/// The first `size` rows of all parts, and the token of what follows. A cell that was asked and is not among them is asked
-/// again with the next page, as long as others have something to show.
+/// Merges the cells' pages and returns the first `size` rows with the next page token.
+///
+/// A cell that was queried but did not respond is queried again for the next page, as long as other
+/// cells still return rows.
 pub(super) fn merged(
     asked: &Places,
     parts: Vec<Part>,
@@ -89,7 +94,8 @@ pub(super) fn merged(
     (shown, token(&places))
 }
 
-/// Longest waiting first, then the oldest of those that do not wait; ended ones newest first.
+/// Orders queued conversations first (longest wait first), then other open ones (oldest first),
+/// then ended ones (most recent first).
 pub(super) fn longest_waiting_first(
     one: &ConversationSummary,
     other: &ConversationSummary,
@@ -107,7 +113,7 @@ pub(super) fn longest_waiting_first(
     group(one).cmp(&group(other)).then_with(by_age)
 }
 
-/// Newest end first.
+/// Orders conversations by end time, most recent first.
 pub(super) fn newest_end_first(one: &ConversationSummary, other: &ConversationSummary) -> Ordering {
     other.ended_wall_ms.cmp(&one.ended_wall_ms)
 }
@@ -118,7 +124,7 @@ mod tests {
 
     const CELLS: [CellId; 2] = [CellId(1), CellId(2)];
 
-    /// Waiting conversations of a cell, with how long they have waited.
+    /// Returns a cell's queued conversations, longest wait first.
     fn list(cell: CellId) -> Vec<ConversationSummary> {
         let waited = match cell.0 {
             1 => vec![90, 70, 20],
@@ -134,7 +140,7 @@ mod tests {
         waited.into_iter().map(row).collect()
     }
 
-    /// At most two rows behind a place.
+    /// Returns up to two rows after the cursor `from`.
     fn asked(cell: CellId, from: &str) -> Part {
         let all = list(cell);
         let at = all.iter().position(|row| row.cursor == from);
@@ -149,11 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn pages_over_two_cells_have_everything_once_and_in_order() {
+    fn paging_over_two_cells_returns_each_row_once_in_order() {
         let mut waited = Vec::new();
         let mut token = String::new();
         loop {
-            let places = places(&CELLS, &token).expect("a token of ours");
+            let places = places(&CELLS, &token).expect("valid token");
             let parts = places.iter().map(|(cell, from)| asked(*cell, from));
             let (rows, next) = merged(&places, parts.collect(), 2, longest_waiting_first);
             assert!(rows.len() <= 2);
@@ -167,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_that_missed_a_page_goes_on_with_the_next_one() {
-        let mut places = places(&CELLS, "").expect("no token");
+    fn cell_that_missed_a_page_resumes_on_the_next() {
+        let mut places = places(&CELLS, "").expect("empty token is valid");
         let first = |places: &Places, silent: Option<CellId>| {
             let heard = places.iter().filter(|(cell, _)| Some(**cell) != silent);
             let parts = heard.map(|(cell, from)| asked(*cell, from));
@@ -181,15 +187,15 @@ mod tests {
             if next.is_empty() {
                 break;
             }
-            places = super::places(&CELLS, &next).expect("a token of ours");
+            places = super::places(&CELLS, &next).expect("valid token");
         }
         waited.sort_unstable();
         assert_eq!(waited, [10, 20, 40, 50, 60, 70, 80, 90]);
     }
 
     #[test]
-    fn a_search_that_has_found_nothing_yet_goes_on() {
-        let asked = places(&CELLS, "").expect("no token");
+    fn empty_page_keeps_the_next_token() {
+        let asked = places(&CELLS, "").expect("empty token is valid");
         let part = Part {
             cell: CELLS[0],
             rows: Vec::new(),
@@ -197,12 +203,12 @@ mod tests {
         };
         let (rows, next) = merged(&asked, vec![part], 2, newest_end_first);
         assert!(rows.is_empty());
-        let goes_on = places(&CELLS, &next).expect("a token of ours");
+        let goes_on = places(&CELLS, &next).expect("valid token");
         assert_eq!(goes_on, BTreeMap::from([(CELLS[0], "further".to_owned())]));
     }
 
     #[test]
-    fn a_token_of_another_list_is_refused() {
+    fn invalid_token_is_refused() {
         for token in ["x", "1", "9:after-3", "1:a,2"] {
             assert!(places(&CELLS, token).is_err(), "{token}");
         }

@@ -1,6 +1,8 @@
-//! The edge: where clients' calls enter, at any node.
-//! Promise: keeps no state of a conversation; what it refuses was certainly not done.
-//! Not here: who leads (`ports::Door`), what a call does (`owner`).
+//! The edge: accepts client calls on any node, validates them and forwards them to the right
+//! leader.
+//!
+//! The edge keeps no conversation state. A request that the edge itself rejects was not applied.
+//! `ports::LeaderClient` finds the leader, and the handlers are in `leader`.
 
 mod agent;
 mod attach;
@@ -44,49 +46,54 @@ pub use floor::Floors;
 pub use streams::Streams;
 pub(crate) use work::refused;
 
-/// Which cell is asked.
+/// Maps customers and agents to cells, so that requests can be routed.
 pub trait Homes: Send + Sync + 'static {
-    /// The cell in which a customer's conversations are born: by the bucket map.
+    /// Returns the cell in which a customer's new conversations are created, according to the
+    /// bucket map.
     ///
     /// # Errors
-    /// A refusal with a retry hint while no cell can be named.
+    ///
+    /// Returns a refusal with a retry hint while no cell can be determined.
     fn of_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal>;
-    /// The cell that decides an agent's capacity: that of the agent's site, or the one before until that has let the agent
-    /// go.
+    /// Returns the agent's home cell, which manages the agent's capacity. This is the cell of the
+    /// agent's site, or the previous cell until that one has released the agent.
     fn of_agent(&self, agent: &str) -> CellId;
-    /// The same cell with what lets the agent in there.
+    /// Returns the agent's home cell together with the log index that authorizes a login there.
     fn seat_of(&self, agent: &str) -> Seat {
         Seat {
             cell: self.of_agent(agent),
             since: LogIndex(0),
         }
     }
-    /// The cell whose queues, agents and conversations are listed.
+    /// Returns the default cell for listing queues, agents and conversations.
     fn of_floor(&self) -> CellId;
-    /// All cells that run, in order.
+    /// Returns all running cells, in order.
     fn cells(&self) -> Vec<CellId>;
-    /// Also those that are about to run, in order: customers may be sent to them already, so that what is to hold
-    /// everywhere has to reach them.
+    /// Returns all running cells and those about to start, in order. Customers may already be
+    /// routed to a starting cell, so cluster-wide actions must reach it.
     fn all_cells(&self) -> Vec<CellId> {
         self.cells()
     }
-    /// What people call a cell.
+    /// Returns the display name of a cell.
     fn name_of(&self, cell: CellId) -> String;
-    /// Resolves when all cells are known here, or were waited for long enough: a node that has just started may lack some.
+    /// Waits, with a timeout, until this node knows all cells. A node that has just started may not
+    /// know them yet.
     fn settled(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))
     }
-    /// What a plan would have kept elsewhere than it says.
+    /// Returns a validation error for each case in which the current cell placement would store
+    /// data outside the sites that the routing configuration allows.
     fn misplaced(&self, _plan: &FloorPlan) -> Vec<PlanFault> {
         Vec::new()
     }
-    /// Who has not said yet which cells there are, by name.
+    /// Returns the name of the group that has not yet supplied the list of cells, or `None` if the
+    /// list is known.
     fn untold(&self) -> Option<String> {
         None
     }
 }
 
-/// Everything lives in one cell.
+/// A `CellLocator` that routes everything to one cell.
 #[derive(Debug, Clone, Copy)]
 pub struct OneCell(pub CellId);
 
@@ -112,17 +119,17 @@ impl Homes for OneCell {
     }
 }
 
-/// What a view of the floor shows.
+/// The level of detail in real-time statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FloorDetail {
-    /// Queues, sites and cells.
+    /// Totals for queues, sites and cells.
     Sums,
-    /// And every agent who is logged in.
+    /// The totals plus a row for every logged-in agent.
     Agents,
 }
 
 impl FloorDetail {
-    /// What was asked for.
+    /// Returns `Agents` if `agents` is true, otherwise `Totals`.
     pub fn of(agents: bool) -> Self {
         match agents {
             true => Self::Agents,
@@ -131,31 +138,37 @@ impl FloorDetail {
     }
 }
 
-/// A replica of a cell, possibly stale, for floor streams: the node's own, else another node's.
+/// Provides real-time statistics from a possibly stale cell replica, on this node if it has one and
+/// otherwise on another node.
 #[tonic::async_trait]
 pub trait Floor: Send + Sync + 'static {
-    /// The counters and the index that they hold for; endpoints are left empty. `None` when no node with a
-    /// replica answers. Bounded: it waits no longer than a second for other nodes.
+    /// Returns the statistics and the applied index that they reflect, with the endpoints left
+    /// empty.
+    ///
+    /// Waits at most one second for other nodes. Returns `None` if no node with a replica responds.
     async fn floor(&self, detail: FloorDetail) -> Option<FloorView>;
-    /// The adopted floor plan.
+    /// Returns the routing configuration that the cell has adopted, if any.
     fn plan(&self) -> Option<domain::plan::VersionedPlan>;
-    /// Follows the applied index; `None` where this node has no replica that could be followed.
+    /// Subscribes to the applied index. Returns `None` if this node has no replica.
     fn applied(&self) -> Option<watch::Receiver<u64>>;
 }
 
-/// A replica of a cell with the name that people read.
+/// A `StatsSource` backed by this node's replica of one cell.
 pub struct LocalFloor {
-    /// `main`.
+    /// The display name of the cell, such as `main`.
     pub(crate) cell_name: String,
-    /// The replica's reader.
+    /// Read access to the replica.
     pub(crate) view: conversation::View,
-    /// How fast its lines move.
+    /// Provides wait estimates for the cell's queues.
     pub(crate) lines: Arc<Lines>,
 }
 
 impl LocalFloor {
-    /// The counters and the index that they hold for; endpoints are left empty. Agents are those of the cell's plan, to be merged
-    /// with what other cells say of them.
+    /// Returns this cell's statistics and the applied index that they reflect, with the endpoints
+    /// left empty.
+    ///
+    /// Agent rows cover all agents in the cell's routing configuration and must be merged with the
+    /// rows from other cells.
     pub fn counted(&self, detail: FloorDetail) -> FloorView {
         let read = |cell: &Cell, applied: LogIndex| {
             let moment = Moment::new(cell.state(), self.view.now_beside(cell));
@@ -172,7 +185,8 @@ impl LocalFloor {
         self.view.with(read)
     }
 
-    /// What came of the waits that customers were told while this node led the cell.
+    /// Returns the accuracy counters for the wait estimates given to customers while this node led
+    /// the cell.
     pub fn quotes(&self) -> Arc<Quotes> {
         self.lines.quotes()
     }
@@ -200,36 +214,36 @@ impl Floor for LocalFloor {
     }
 }
 
-/// What an edge is made of.
+/// The dependencies of an `Edge`.
 pub struct EdgeParts {
-    /// The way to the owners of the groups.
+    /// Forwards requests to the leader of each Raft group.
     pub door: Arc<dyn Door>,
-    /// What clients are told about the cluster.
+    /// Provides the cluster information that clients receive, such as endpoints.
     pub cluster: Arc<dyn Cluster>,
-    /// What operators ask the node.
+    /// Handles cluster-wide operator requests.
     pub operator: Arc<dyn Operator>,
-    /// What operators do with one node.
+    /// Handles operator requests that target a single node.
     pub hands: Arc<dyn Hands>,
-    /// The node's own replica, for floor streams.
+    /// Provides real-time statistics.
     pub floor: Arc<dyn Floor>,
-    /// Which cell is asked.
+    /// Maps customers and agents to cells.
     pub homes: Arc<dyn Homes>,
-    /// The client streams of the node.
+    /// The registry of this node's open client streams.
     pub streams: Streams,
-    /// What is counted of its calls.
+    /// The RPC metrics of this node.
     pub rpc: Arc<RpcMetrics>,
-    /// Makes the spans of those that are traced.
+    /// Creates spans for traced calls.
     pub tracer: Tracer,
     /// The wall clock.
     pub clock: Arc<dyn WallClock>,
 }
 
-/// The edge of a node. Cheap to clone.
+/// The shared state of a node's public gRPC services. Cheap to clone.
 #[derive(Clone)]
 pub struct Edge(Arc<EdgeParts>);
 
 impl Edge {
-    /// An edge over its parts.
+    /// Creates an edge from its dependencies.
     pub fn new(parts: EdgeParts) -> Self {
         Self(Arc::new(parts))
     }

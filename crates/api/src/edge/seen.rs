@@ -1,19 +1,20 @@
-//! What an agent's client has seen of one cell's conversations.
-//! Promise: after a new snapshot, what it did not name is said to be gone, once.
-//! Not here: the streams (`joined`).
+//! Tracks which of a cell's conversations and offers an agent's client has received.
+//!
+//! When a new snapshot omits something that the client has, its removal is reported exactly once.
+//! Used by `agent_fan_in`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pb::api::v1::work_response::Response;
 use pb::api::v1::{ConversationGone, OfferEnded, offer_ended};
 
-/// Conversations and offers that the client was shown, and was not told to be gone.
+/// The conversations and offers that were delivered to the client and not yet removed.
 #[derive(Default)]
 pub(super) struct Seen {
     held: BTreeSet<String>,
-    /// Offers with their conversations.
+    /// Maps each offer ID to its conversation ID.
     offers: BTreeMap<String, String>,
-    /// Named by the snapshot that is under way.
+    /// The conversation and offer IDs in the snapshot that is being received.
     named: BTreeSet<String>,
 }
 
@@ -22,12 +23,12 @@ impl Seen {
         self.held.is_empty() && self.offers.is_empty()
     }
 
-    /// A snapshot begins.
+    /// Starts a new snapshot.
     pub(super) fn begin(&mut self) {
         self.named.clear();
     }
 
-    /// The client is told this.
+    /// Records a response that is being delivered to the client.
     pub(super) fn note(&mut self, response: &Response) {
         match response {
             Response::Conversation(held) => {
@@ -49,7 +50,8 @@ impl Seen {
         }
     }
 
-    /// The snapshot is complete: what is to be said of the rest.
+    /// Finishes the snapshot and returns a removal message for each conversation and offer that it
+    /// omitted.
     pub(super) fn complete(&mut self) -> Vec<Response> {
         let named = std::mem::take(&mut self.named);
         let (held, gone) = std::mem::take(&mut self.held)
@@ -65,7 +67,7 @@ impl Seen {
         let gone = gone.into_iter().map(|conversation_id| {
             Response::Gone(ConversationGone {
                 conversation_id,
-                reason: "it ended or moved on while its site could not be reached".to_owned(),
+                reason: "ended or was reassigned while its site was unreachable".to_owned(),
             })
         });
         let ended = ended.into_iter().map(|(offer_id, conversation_id)| {
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_new_snapshot_does_not_name_is_gone_once() {
+    fn items_missing_from_new_snapshot_are_removed_once() {
         let mut seen = Seen::default();
         seen.begin();
         for response in [held("a"), held("b"), offer("o", "c")] {
@@ -125,7 +127,7 @@ mod tests {
         );
         assert!(!seen.is_empty());
         seen.begin();
-        assert_eq!(seen.complete().len(), 1, "b alone was left");
+        assert_eq!(seen.complete().len(), 1, "only b remained");
         assert!(seen.is_empty());
     }
 }

@@ -1,8 +1,12 @@
-//! A client's stream at its edge: the response itself moves both directions, without a task.
-//! Promise: messages keep their order; a stream that the client did not end itself always ends with
-//! its reason, endpoints and cursor; nothing is made ahead: a client that does not read is not read either.
-//! Not here: what the messages mean (`attach`, `work`), what goes up (`ups`), finding the owner
-//! (`ports::Door`).
+//! Drives a bidirectional client stream at the edge. Polling the response stream moves messages in
+//! both directions, so no task is spawned.
+//!
+//! Messages keep their order. Unless the client ends the stream itself, the stream ends with a
+//! reason, alternative endpoints and a resume cursor. Nothing is produced ahead of the reader, so a
+//! client that stops reading is not read from either (backpressure).
+//!
+//! `customer_stream` and `agent_stream` interpret the messages, `inbound` handles the request
+//! direction, and `ports::LeaderClient` finds the leader.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -24,31 +28,31 @@ use super::ups::{ClientUps, RefusedHere, Tracing, broken};
 use crate::errors::{self, internal, node_draining, not_leader, stream_protocol};
 use crate::limits;
 
-/// A response stream as tonic wants it.
+/// A boxed response stream in the form that tonic expects.
 pub(crate) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What becomes of a message on its way up.
+/// What the edge does with a message from the client.
 pub(crate) enum Upward<Down> {
-    /// It goes to the owner.
+    /// Forward the message to the leader.
     Pass(forward_up::Request),
-    /// It is refused here; the stream goes on.
+    /// Send this refusal to the client and keep the stream open.
     Refuse(Down),
-    /// It ends the stream.
+    /// End the stream because the message violates the protocol.
     Violation(Refusal),
 }
 
-/// How an owner ends a stream by a message.
+/// How the leader's final message ends a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// With a reason for the client.
+    /// The message carries a reason for the client.
     Said,
-    /// Everything is answered and the client wants no more: the call ends without an error. A stream
-    /// that closes without this has lost its path.
+    /// The client has half-closed and every request has a response, so the call ends without an
+    /// error. A stream that closes without a final message has lost its connection to the leader.
     Quiet,
 }
 
 impl End {
-    /// Reads the owner's last message.
+    /// Classifies the leader's final message.
     pub(crate) fn of(ended: &StreamEnded) -> Self {
         match ended.reason() {
             ErrorReason::Unspecified => Self::Quiet,
@@ -57,42 +61,45 @@ impl End {
     }
 }
 
-/// One kind of stream, as the edge handles it.
+/// The edge behavior that differs between customer streams and agent streams.
 pub(crate) trait Kind: Send + Unpin + Sized + 'static {
-    /// What the client sends.
+    /// The type of message that the client sends.
     type Up: Send + 'static;
-    /// What the client gets.
+    /// The type of message that the client receives.
     type Down: Send + Unpin + 'static;
-    /// What the upward side remembers of the first message.
+    /// The parameters from the first message that are needed to validate later ones.
     type Began: Send + Unpin + 'static;
 
-    /// Checks the first message and makes the opening of it.
+    /// Validates the first message and builds the request that opens the stream at the leader.
     fn begin(edge: &Edge, first: Self::Up) -> Result<(Self::Began, ForwardUp), Refusal>;
-    /// Adds what other groups have for the client to the stream that one has opened.
+    /// Merges responses from other cells into the opened stream. By default, returns the stream
+    /// unchanged.
     fn join(_edge: &Edge, _began: &Self::Began, opened: Opened) -> Opened {
         opened
     }
-    /// Checks a further message.
+    /// Validates a client message after the first.
     fn up(began: &Self::Began, message: Self::Up) -> Upward<Self::Down>;
-    /// Takes a message of the owner; notes what it moves and fills in what only the edge knows.
+    /// Processes a message from the leader: updates the cursor and fills in edge-only fields.
+    /// Returns `None` if the message is for another kind of stream.
     fn down(&mut self, edge: &Edge, message: forward_down::Response) -> Option<Self::Down>;
-    /// Notes a message that the edge itself made.
+    /// Processes a message that the edge itself generated, before it is sent to the client.
     fn own(&mut self, message: Self::Down) -> Self::Down;
-    /// Says that nothing is confirmed for now.
+    /// Builds the message that reports that service is interrupted and nothing can be acknowledged
+    /// for now.
     fn interrupted(since_ms: u64) -> Self::Down;
-    /// Says that the stream ends.
+    /// Builds the message that ends the stream.
     fn ended(ended: StreamEnded) -> Self::Down;
-    /// Whether this message is the end, and which.
+    /// Returns how `message` ends the stream, or `None` if it is not a final message.
     fn end(message: &Self::Down) -> Option<End>;
-    /// Where a client that began so would resume before it got anything.
+    /// Returns the cursor from which the client would resume if it has not received anything yet.
     fn first_cursor(began: &Self::Began) -> u64;
-    /// Notes that place.
+    /// Sets the initial resume cursor.
     fn set_cursor(&mut self, cursor: u64);
-    /// Where the client resumes.
+    /// Returns the cursor from which the client would resume.
     fn cursor(&self) -> u64;
 }
 
-/// Where a stream's messages come from.
+/// A source of client messages.
 pub(crate) trait Inbound<Up>:
     Stream<Item = Result<Up, Status>> + Send + Unpin + 'static
 {
@@ -100,7 +107,7 @@ pub(crate) trait Inbound<Up>:
 
 impl<Up, I> Inbound<Up> for I where I: Stream<Item = Result<Up, Status>> + Send + Unpin + 'static {}
 
-/// The stream is on at the owner.
+/// A stream that the leader has accepted.
 struct Begun {
     downs: Downs,
     cursor: u64,
@@ -108,11 +115,14 @@ struct Begun {
 
 type Opening = BoxFuture<'static, Result<Begun, Refusal>>;
 
-/// Starts a stream: the response can be read at once, also before the first message has come. `asked` says
-/// what its client wants of traces; each message that is traced has a span of its own.
+/// Starts a client stream. The response stream is returned immediately, before the first message
+/// arrives.
+///
+/// `trace_parent` is the client's trace context. Each traced message gets its own span.
 ///
 /// # Errors
-/// When the node drains or has too many streams.
+///
+/// Fails if the node is draining or has reached its stream limit.
 pub(crate) fn start<K: Kind + Default>(
     edge: &Edge,
     inbound: impl Inbound<K::Up>,
@@ -137,7 +147,7 @@ pub(crate) fn start<K: Kind + Default>(
     }))
 }
 
-/// Reads the first message and opens the stream at its owner.
+/// Reads the first message and opens the stream at the leader.
 async fn open<K: Kind, I: Inbound<K::Up>>(
     edge: Edge,
     mut inbound: I,
@@ -146,10 +156,10 @@ async fn open<K: Kind, I: Inbound<K::Up>>(
 ) -> Result<Begun, Refusal> {
     let first = timeout(limits::FIRST_MESSAGE_WAIT, inbound.next())
         .await
-        .map_err(|_| stream_protocol("the first message did not come in time"))?
-        .ok_or_else(|| stream_protocol("the stream ended before its first message"))?
+        .map_err(|_| stream_protocol("timed out waiting for the first message; send it immediately after opening the stream"))?
+        .ok_or_else(|| stream_protocol("the client closed the stream before sending the first message"))?
         .map_err(|status| {
-            broken(&status).unwrap_or_else(|| stream_protocol("the client has gone"))
+            broken(&status).unwrap_or_else(|| stream_protocol("the client disconnected before sending the first message"))
         })?;
     let (began, first) = K::begin(&edge, first)?;
     let opened = timeout(limits::OPEN_STREAM_WAIT, edge.door().open(first))
@@ -167,17 +177,18 @@ async fn open<K: Kind, I: Inbound<K::Up>>(
 }
 
 enum Source {
-    /// The owner has not answered yet.
+    /// Waiting for the leader to accept the stream.
     Opening(Opening),
-    /// The stream is on.
+    /// The stream is open.
     Open(Downs),
-    /// The node drains: the owner was told, and what it still answers until then is said.
+    /// The node is draining. The leader has been asked to stop, and its responses are forwarded
+    /// until the timer fires.
     Draining(Downs, Pin<Box<Sleep>>),
-    /// Only last words follow.
+    /// Only the queued final messages remain.
     Over,
 }
 
-/// What the client gets; polled by its connection.
+/// The response stream to a client, polled by the client's connection.
 struct Downwards<K: Kind> {
     kind: K,
     edge: Edge,
@@ -189,16 +200,16 @@ struct Downwards<K: Kind> {
     last_words: VecDeque<Result<K::Down, Status>>,
 }
 
-/// What happens next.
+/// An event that the response stream reacts to.
 enum Heard<Down> {
     Opened(Result<Begun, Refusal>),
     Owner(Option<StreamDown>),
     Refused(Down),
-    /// The client broke the protocol.
+    /// The client violated the protocol.
     Violated,
-    /// The node drains.
+    /// The node started draining.
     Draining,
-    /// The owner had its time for last answers.
+    /// The grace period for the leader's last responses expired.
     Late,
 }
 
@@ -224,8 +235,8 @@ impl<K: Kind> Stream for Downwards<K> {
 
 impl<K: Kind> Downwards<K> {
     fn poll_hear(&mut self, context: &mut Context<'_>) -> Poll<Heard<K::Down>> {
-        // First: a client that reads slowly, or an owner that always has more to say, puts the end of the
-        // stream off no further than this.
+        // Check for termination first, so that neither a slow client nor a busy leader can delay
+        // the end of the stream.
         if let Some(heard) = self.hear_the_end(context) {
             return Poll::Ready(heard);
         }
@@ -237,7 +248,8 @@ impl<K: Kind> Downwards<K> {
             Source::Over => Poll::Pending,
         };
         match polled {
-            // A violation closes the owner's side too: it is the reason, not a broken path.
+            // A violation also closes the leader's side. Report the violation rather than a lost
+            // connection.
             Poll::Ready(Heard::Owner(None)) if self.ticket.signal.violation().is_some() => {
                 return Poll::Ready(Heard::Violated);
             }
@@ -245,7 +257,8 @@ impl<K: Kind> Downwards<K> {
             Poll::Pending => {}
         }
         self.ticket.signal.watch(Direction::Down, context);
-        // What pulls the owner's stream may have moved these.
+        // Polling the leader's stream also reads client messages, which may have produced a refusal
+        // or changed the phase.
         if let Some(refused) = self.refused.take() {
             return Poll::Ready(Heard::Refused(refused));
         }
@@ -255,7 +268,7 @@ impl<K: Kind> Downwards<K> {
         }
     }
 
-    /// Whether the stream is to end.
+    /// Returns the event that ends the stream, if one is due.
     fn hear_the_end(&mut self, context: &mut Context<'_>) -> Option<Heard<K::Down>> {
         match (self.ticket.signal.phase(), &mut self.source) {
             (Phase::Violated, _) => Some(Heard::Violated),
@@ -295,7 +308,7 @@ impl<K: Kind> Downwards<K> {
         self.begun = true;
         let Some(message) = self.kind.down(&self.edge, message) else {
             self.fail(internal(
-                "the owner answered a stream with a message of another kind",
+                "the leader's response does not match the stream type",
             ));
             return None;
         };
@@ -305,12 +318,13 @@ impl<K: Kind> Downwards<K> {
                 self.source = Source::Over;
                 Some(message)
             }
-            // The owner was told to stop because this edge ends the stream: that is the reason.
+            // The leader stopped because this edge is ending the stream, so report the edge's
+            // reason.
             Some(End::Quiet) if self.ticket.signal.phase() >= Phase::Draining => {
                 self.signalled();
                 None
             }
-            // The client ended its side and everything is answered.
+            // The client half-closed and every request has a response.
             Some(End::Quiet) => {
                 self.source = Source::Over;
                 self.say_refused();
@@ -326,7 +340,7 @@ impl<K: Kind> Downwards<K> {
         }
     }
 
-    /// What was refused here is answered before the stream ends.
+    /// Queues the edge's pending refusals so that they are delivered before the stream ends.
     fn say_refused(&mut self) {
         while let Some(refused) = self.refused.take() {
             let refused = self.kind.own(refused);
@@ -334,23 +348,24 @@ impl<K: Kind> Downwards<K> {
         }
     }
 
-    /// Ends the call itself with a status.
+    /// Ends the call with a gRPC error status.
     fn fail(&mut self, refusal: Refusal) {
         self.source = Source::Over;
         self.say_refused();
         self.last_words.push_back(Err(errors::status(refusal)));
     }
 
-    /// Ends the stream with what the client needs to go on elsewhere.
+    /// Ends the stream with the reason, endpoints and cursor that the client needs to resume on
+    /// another node.
     fn end(&mut self, mut refusal: Refusal) {
-        // A node that goes away hands its leaderships over first: what its clients are to know is that
-        // it goes away.
+        // A draining node transfers its leaderships first. Report the drain, which is the real
+        // cause, rather than `NOT_LEADER`.
         if refusal.reason() == ErrorReason::NotLeader && self.edge.cluster().draining() {
             refusal = node_draining(&self.edge.cluster().node_name());
         }
         let reason = refusal.reason();
-        // Before the stream is on there is nothing to resume, and a refusal of the machine is the
-        // call's own answer.
+        // End with an error status if the stream never opened, because there is nothing to resume,
+        // or if the refusal is final.
         if !self.begun || !resumable(reason) {
             return self.fail(refusal);
         }
@@ -375,7 +390,8 @@ impl<K: Kind> Downwards<K> {
     }
 }
 
-/// Whether a stream that ended for this reason goes on elsewhere from its cursor.
+/// Returns true if a stream that ended for this reason can be resumed from its cursor on another
+/// node.
 fn resumable(reason: ErrorReason) -> bool {
     matches!(
         reason,

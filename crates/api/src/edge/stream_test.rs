@@ -1,4 +1,4 @@
-//! Claims about streams at the edge; the test is client and owner.
+//! Tests for client streams at the edge. The test acts as both the client and the leader.
 
 use std::sync::atomic::Ordering;
 
@@ -69,7 +69,7 @@ struct Attached {
     fake: Arc<Fake>,
 }
 
-/// A stream of conversation c1-7 that is on, its welcome read.
+/// Opens a stream for conversation c1-7 and reads its welcome message.
 async fn attached(cursor: u64) -> Attached {
     let (edge, fake) = edge();
     let (client, sent) = client();
@@ -77,7 +77,7 @@ async fn attached(cursor: u64) -> Attached {
     client.send(begin(cursor));
     let opening = async {
         let owner = loop {
-            if let Some(owner) = fake.opened.lock().expect("no panic").pop_front() {
+            if let Some(owner) = fake.opened.lock().expect("lock is not poisoned").pop_front() {
                 break owner;
             }
             tokio::task::yield_now().await;
@@ -85,19 +85,19 @@ async fn attached(cursor: u64) -> Attached {
         owner
             .down
             .try_send(told(Told::Welcome(AttachWelcome::default())))
-            .expect("room");
+            .expect("has capacity");
         owner
     };
     let (owner, welcome) = tokio::join!(opening, responses.next());
     assert_eq!((owner.first.group, owner.first.site.as_str()), (1, "fra"));
-    let welcome = welcome.expect("a welcome").expect("no status");
+    let welcome = welcome.expect("a welcome").expect("no error status");
     let Some(Told::Welcome(welcome)) = welcome.response else {
         panic!("not a welcome")
     };
     assert_eq!(
         welcome.endpoints,
         [elsewhere()],
-        "the first answer names other endpoints"
+        "the welcome lists alternative endpoints"
     );
     Attached {
         client: Some(client),
@@ -110,7 +110,7 @@ async fn attached(cursor: u64) -> Attached {
 
 impl Attached {
     fn client(&self) -> &Client<AttachRequest> {
-        self.client.as_ref().expect("not gone")
+        self.client.as_ref().expect("the client is still connected")
     }
 
     async fn told(&mut self) -> Told {
@@ -119,7 +119,7 @@ impl Attached {
             .next()
             .await
             .expect("a message")
-            .expect("no status");
+            .expect("no error status");
         response.response.expect("a response")
     }
 
@@ -133,7 +133,7 @@ impl Attached {
 }
 
 #[tokio::test]
-async fn messages_reach_the_owner_in_order_and_items_the_client() {
+async fn requests_reach_leader_in_order_and_items_reach_client() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", "one"));
     stream.client().send(send("r2", "two"));
@@ -149,12 +149,12 @@ async fn messages_reach_the_owner_in_order_and_items_the_client() {
         };
         assert_eq!(send.request_id, expected);
     }
-    stream.owner.down.try_send(item(1)).expect("room");
+    stream.owner.down.try_send(item(1)).expect("has capacity");
     assert!(matches!(stream.told().await, Told::Item(item) if item.sequence == 1));
 }
 
 #[tokio::test]
-async fn an_empty_or_oversized_text_is_refused_and_the_stream_lives_on() {
+async fn empty_or_oversized_text_is_refused_without_ending_stream() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", ""));
     stream
@@ -174,7 +174,7 @@ async fn an_empty_or_oversized_text_is_refused_and_the_stream_lives_on() {
         assert_eq!(
             (
                 refused.request_id.as_str(),
-                refused.refusal.expect("why").reason()
+                refused.refusal.expect("has error details").reason()
             ),
             (id, reason)
         );
@@ -186,27 +186,27 @@ async fn an_empty_or_oversized_text_is_refused_and_the_stream_lives_on() {
 }
 
 #[tokio::test]
-async fn what_is_refused_is_answered_although_the_client_has_ended_its_side_and_its_owner_too() {
+async fn edge_refusals_are_delivered_after_both_sides_close() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", ""));
     stream.client().send(send("r2", ""));
     stream.client = None;
-    // Both have happened before the response is read.
+    // Both sides close before the client reads any response.
     let stop = stream.owner.up.recv().await;
     assert!(matches!(stop, Some(StreamUp::Stop { our_fault: false })));
     let over = told(Told::Ended(StreamEnded::default()));
-    stream.owner.down.try_send(over).expect("room");
+    stream.owner.down.try_send(over).expect("has capacity");
     for id in ["r1", "r2"] {
         let Told::Refused(refused) = stream.told().await else {
             panic!("not a refusal")
         };
         assert_eq!(refused.request_id, id);
     }
-    assert!(stream.responses.next().await.is_none(), "a quiet end");
+    assert!(stream.responses.next().await.is_none(), "the stream ends without an error");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_owner_that_always_has_more_to_say_does_not_put_the_drain_off() {
+async fn busy_leader_does_not_delay_drain() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
     stream.edge.streams().drain(std::time::Duration::ZERO).await;
@@ -224,7 +224,7 @@ async fn an_owner_that_always_has_more_to_say_does_not_put_the_drain_off() {
 }
 
 #[tokio::test]
-async fn another_conversation_inside_a_stream_is_refused() {
+async fn message_for_another_conversation_is_refused() {
     let mut stream = attached(0).await;
     let foreign = SendRequest {
         conversation_id: "c1-8".into(),
@@ -236,13 +236,13 @@ async fn another_conversation_inside_a_stream_is_refused() {
         panic!("not a refusal")
     };
     assert_eq!(
-        refused.refusal.expect("why").metadata["field"],
+        refused.refusal.expect("has error details").metadata["field"],
         "conversation_id"
     );
 }
 
 #[tokio::test]
-async fn a_stream_that_sends_garbage_ends_with_its_reason() {
+async fn protocol_violation_ends_stream_with_reason() {
     for garbage in [AttachRequest { request: None }, begin(0)] {
         let mut stream = attached(0).await;
         stream.client().send(garbage);
@@ -258,12 +258,12 @@ async fn a_stream_that_sends_garbage_ends_with_its_reason() {
     }
     let mut stream = attached(0).await;
     let undecodable = Status::internal("failed to decode Protobuf message");
-    stream.client().0.try_send(Err(undecodable)).expect("room");
+    stream.client().0.try_send(Err(undecodable)).expect("has capacity");
     assert_eq!(reason_of(&stream.status().await), "STREAM_PROTOCOL");
 }
 
 #[tokio::test]
-async fn garbage_is_the_reason_also_when_the_owner_has_ended_its_side_first() {
+async fn protocol_violation_is_reported_even_if_leader_closes_first() {
     let mut stream = attached(0).await;
     stream.client().send(AttachRequest { request: None });
     let (owner, responses) = (&mut stream.owner, &mut stream.responses);
@@ -271,7 +271,7 @@ async fn garbage_is_the_reason_also_when_the_owner_has_ended_its_side_first() {
         let told_to_stop = owner.up.recv().await;
         assert!(matches!(told_to_stop, Some(StreamUp::Stop { .. })));
         let quiet = told(Told::Ended(StreamEnded::default()));
-        owner.down.try_send(quiet).expect("room");
+        owner.down.try_send(quiet).expect("has capacity");
     };
     let ((), end) = tokio::join!(biased; owning, responses.next());
     let status = end.expect("an end").expect_err("a status");
@@ -291,10 +291,10 @@ async fn a_first_message_that_is_not_begin_ends_the_stream() {
         .expect_err("a status");
     assert_eq!(reason_of(&status), "STREAM_PROTOCOL");
     assert!(
-        fake.opened.lock().expect("no panic").is_empty(),
-        "the owner was not asked"
+        fake.opened.lock().expect("lock is not poisoned").is_empty(),
+        "the stream was not forwarded"
     );
-    assert_eq!(edge.streams().count(), 1, "until the response is dropped");
+    assert_eq!(edge.streams().count(), 1, "the stream counts until its response is dropped");
     drop(responses);
     assert_eq!(edge.streams().count(), 0);
 }
@@ -313,13 +313,13 @@ async fn a_stream_without_a_first_message_is_ended() {
 }
 
 #[tokio::test]
-async fn an_unknown_conversation_ends_the_call_with_the_machines_reason() {
+async fn unknown_conversation_ends_call_with_not_found() {
     let (edge, fake) = edge();
     let refusal = errors::refusal(
         ErrorReason::ConversationNotFound,
         "conversation c1-7 does not exist",
     );
-    *fake.refuse_open.lock().expect("no panic") = Some(refusal);
+    *fake.refuse_open.lock().expect("lock is not poisoned") = Some(refusal);
     let (client, sent) = client();
     let mut responses = start::<AttachKind>(&edge, sent, None).expect("a stream");
     client.send(begin(0));
@@ -336,9 +336,9 @@ async fn an_unknown_conversation_ends_the_call_with_the_machines_reason() {
 }
 
 #[tokio::test]
-async fn a_broken_path_interrupts_and_ends_with_endpoints_and_cursor() {
+async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() {
     let mut stream = attached(3).await;
-    stream.owner.down.try_send(item(4)).expect("room");
+    stream.owner.down.try_send(item(4)).expect("has capacity");
     let (_up, down) = (
         &stream.owner.up,
         std::mem::replace(&mut stream.owner.down, mailbox::bounded("none", 1).0),
@@ -359,13 +359,13 @@ async fn a_broken_path_interrupts_and_ends_with_endpoints_and_cursor() {
 async fn a_slow_reader_is_dropped_with_its_cursor() {
     let mut stream = attached(3).await;
     for sequence in 4..=6 {
-        stream.owner.down.try_send(item(sequence)).expect("room");
+        stream.owner.down.try_send(item(sequence)).expect("has capacity");
     }
     stream
         .owner
         .down
         .try_send(StreamDown::Failed(Box::new(errors::slow_consumer())))
-        .expect("room");
+        .expect("has capacity");
     for _ in 4..=6 {
         assert!(matches!(stream.told().await, Told::Item(_)));
     }
@@ -380,13 +380,13 @@ async fn a_slow_reader_is_dropped_with_its_cursor() {
 }
 
 #[tokio::test]
-async fn a_stream_that_got_nothing_yet_resumes_from_the_cursor_it_came_with() {
+async fn stream_without_items_resumes_from_initial_cursor() {
     let mut stream = attached(9).await;
     stream
         .owner
         .down
         .try_send(StreamDown::Failed(Box::new(errors::quorum_lost())))
-        .expect("room");
+        .expect("has capacity");
     assert!(matches!(stream.told().await, Told::Interrupted(_)));
     let Told::Ended(ended) = stream.told().await else {
         panic!("not the end")
@@ -395,7 +395,7 @@ async fn a_stream_that_got_nothing_yet_resumes_from_the_cursor_it_came_with() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_ends_streams_with_endpoints_and_tells_the_owner_whose_fault_it_is() {
+async fn drain_ends_streams_with_endpoints_and_reports_server_fault() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
     stream.edge.streams().drain(std::time::Duration::ZERO).await;
@@ -420,7 +420,7 @@ async fn draining_ends_streams_with_endpoints_and_tells_the_owner_whose_fault_it
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_is_no_fault_of_ours() {
+async fn client_disconnect_is_not_a_server_fault() {
     let Attached {
         client,
         responses,
@@ -430,13 +430,13 @@ async fn a_client_that_leaves_is_no_fault_of_ours() {
     drop(responses);
     assert!(
         owner.up.recv().await.is_none(),
-        "its side ends without a word about us"
+        "the request stream ends without reporting a server fault"
     );
     drop(client);
 }
 
 #[tokio::test]
-async fn a_client_that_has_ended_its_side_still_reads_what_is_under_way() {
+async fn half_closed_client_still_receives_pending_responses() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", "last words"));
     stream.client = None;
@@ -448,20 +448,20 @@ async fn a_client_that_has_ended_its_side_still_reads_what_is_under_way() {
         stream.owner.up.recv().await,
         Some(StreamUp::Stop { our_fault: false })
     ));
-    stream.owner.down.try_send(item(1)).expect("room");
+    stream.owner.down.try_send(item(1)).expect("has capacity");
     let over = told(Told::Ended(StreamEnded::default()));
-    stream.owner.down.try_send(over).expect("room");
+    stream.owner.down.try_send(over).expect("has capacity");
     assert!(matches!(stream.told().await, Told::Item(_)));
-    assert!(stream.responses.next().await.is_none(), "a quiet end");
+    assert!(stream.responses.next().await.is_none(), "the stream ends without an error");
 }
 
 #[tokio::test]
-async fn a_path_that_breaks_after_the_client_has_ended_its_side_is_no_good_end() {
+async fn lost_connection_after_half_close_is_not_a_clean_end() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", "last words"));
     stream.client = None;
     while let Some(StreamUp::Message(_)) = stream.owner.up.recv().await {}
-    stream.owner.down.try_send(item(1)).expect("room");
+    stream.owner.down.try_send(item(1)).expect("has capacity");
     stream.owner.down = mailbox::bounded("none", 1).0;
     assert!(matches!(stream.told().await, Told::Item(_)));
     assert!(matches!(stream.told().await, Told::Interrupted(_)));
@@ -469,11 +469,11 @@ async fn a_path_that_breaks_after_the_client_has_ended_its_side_is_no_good_end()
         panic!("not the end")
     };
     assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NotLeader, 1));
-    assert_eq!(ended.endpoints, [elsewhere()], "where it goes on");
+    assert_eq!(ended.endpoints, [elsewhere()], "the end lists endpoints to resume at");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_answered_while_the_node_drains_is_said_before_the_end() {
+async fn responses_during_drain_are_delivered_before_the_end() {
     let mut stream = attached(3).await;
     stream.client().send(send("r1", "the last one"));
     let message = stream.owner.up.recv().await;
@@ -485,12 +485,12 @@ async fn what_is_answered_while_the_node_drains_is_said_before_the_end() {
     let answering = async {
         let stop = owner.up.recv().await;
         assert!(matches!(stop, Some(StreamUp::Stop { our_fault: true })));
-        owner.down.try_send(item(4)).expect("room");
+        owner.down.try_send(item(4)).expect("has capacity");
         let over = told(Told::Ended(StreamEnded::default()));
-        owner.down.try_send(over).expect("room");
+        owner.down.try_send(over).expect("has capacity");
     };
     let ((), first) = tokio::join!(answering, responses.next());
-    let first = first.expect("a message").expect("no status");
+    let first = first.expect("a message").expect("no error status");
     assert!(matches!(first.response, Some(Told::Item(item)) if item.sequence == 4));
     let Told::Ended(ended) = stream.told().await else {
         panic!("not the end")
@@ -502,11 +502,11 @@ async fn what_is_answered_while_the_node_drains_is_said_before_the_end() {
 }
 
 #[tokio::test]
-async fn a_draining_leader_ends_its_streams_for_that_reason_and_not_for_the_hand_over() {
+async fn draining_leader_reports_node_draining_instead_of_not_leader() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
     let handed_over = StreamDown::Failed(Box::new(errors::not_leader(Some("2"))));
-    stream.owner.down.try_send(handed_over).expect("room");
+    stream.owner.down.try_send(handed_over).expect("has capacity");
     let Told::Ended(ended) = stream.told().await else {
         panic!("not the end")
     };
@@ -518,10 +518,10 @@ async fn a_draining_leader_ends_its_streams_for_that_reason_and_not_for_the_hand
 }
 
 #[tokio::test]
-async fn a_node_full_of_streams_refuses_with_a_retry_hint() {
+async fn stream_limit_refuses_with_retry_hint() {
     let (edge, _fake) = edge();
     let open: Vec<_> = (0..2)
-        .map(|_| start::<AttachKind>(&edge, client().1, None).expect("room"))
+        .map(|_| start::<AttachKind>(&edge, client().1, None).expect("has capacity"))
         .collect();
     let refused = start::<AttachKind>(&edge, client().1, None)
         .err()

@@ -1,6 +1,7 @@
-//! The client streams that are open on this node.
-//! Promise: never more than the bound; a drain reaches each of them once, spread over its time.
-//! Not here: what a stream says when it ends (`stream`).
+//! The registry of client streams that are open on this node.
+//!
+//! The number of streams never exceeds the limit. A drain signals each stream once, spread evenly
+//! over the drain period. `stream` produces each stream's final messages.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::errors::node_full;
 
-/// Counts and ends client streams. Cheap to clone.
+/// Counts, limits and drains client streams. Cheap to clone.
 #[derive(Clone)]
 pub struct Streams {
     shared: Arc<Shared>,
@@ -33,7 +34,8 @@ impl Shared {
 }
 
 impl Streams {
-    /// A registry that admits `limit` streams at a time (`limits::STREAMS_MAX` advised).
+    /// Creates a registry that admits up to `limit` concurrent streams (`limits::STREAMS_MAX` is
+    /// recommended).
     pub fn new(limit: usize) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -44,13 +46,13 @@ impl Streams {
         }
     }
 
-    /// Streams open now.
+    /// Returns the number of open streams.
     pub fn count(&self) -> usize {
         self.shared.open().len()
     }
 
-    /// Asks every open stream to end, one after the other, evenly over `over`; returns when the last
-    /// was asked. Streams that begin meanwhile are refused by the edge, which sees the node draining.
+    /// Signals every open stream to end, spaced evenly across `over`, and returns after the last
+    /// signal. The edge refuses new streams in the meantime because the node is draining.
     pub async fn drain(&self, over: Duration) {
         let signals: Vec<_> = self.shared.open().values().cloned().collect();
         let start = Instant::now();
@@ -62,10 +64,11 @@ impl Streams {
         }
     }
 
-    /// Admits a stream of the node that is called so.
+    /// Admits a new stream. `node` is this node's name, for the error message.
     ///
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` at the bound, naming the node.
+    ///
+    /// Returns `RESOURCE_EXHAUSTED` if the stream limit has been reached.
     pub(crate) fn enter(&self, node: &str) -> Result<Ticket, Refusal> {
         let mut open = self.shared.open();
         if open.len() >= self.shared.limit {
@@ -82,23 +85,23 @@ impl Streams {
     }
 }
 
-/// How far a stream is on its way to its end; it only moves on.
+/// The lifecycle phase of a stream. It only ever advances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum Phase {
-    /// It runs.
+    /// The stream is open in both directions.
     Open = 0,
-    /// The client has ended its side; what is under way is still answered.
+    /// The client has stopped sending. Pending requests still get responses.
     HalfClosed = 1,
-    /// The client is gone.
+    /// The client has disconnected.
     Gone = 2,
-    /// The node drains.
+    /// The node is draining.
     Draining = 3,
-    /// The client broke the protocol.
+    /// The client violated the protocol.
     Violated = 4,
 }
 
-/// What both directions of a stream tell each other.
+/// The state that the two directions of a stream share, with a waker for each.
 #[derive(Default)]
 pub(crate) struct Signal {
     phase: AtomicU8,
@@ -107,7 +110,7 @@ pub(crate) struct Signal {
     down: AtomicWaker,
 }
 
-/// One of the two that look at a signal.
+/// One direction of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     /// From the client.
@@ -127,25 +130,25 @@ impl Signal {
         }
     }
 
-    /// The phase; `direction` is woken when it moves on.
+    /// Returns the current phase and registers `direction` to be woken when it changes.
     pub(crate) fn watch(&self, direction: Direction, context: &mut Context<'_>) -> Phase {
         let waker = match direction {
             Direction::Up => &self.up,
             Direction::Down => &self.down,
         };
-        // Before the look: a change between the two is not missed.
+        // Register before reading the phase, so that a concurrent change is not missed.
         waker.register(context.waker());
         self.phase()
     }
 
-    /// Moves on to `phase`, never back.
+    /// Advances to `phase`, unless the stream is already past it, and wakes both directions.
     pub(crate) fn raise(&self, phase: Phase) {
         self.phase.fetch_max(phase as u8, Ordering::AcqRel);
         self.wake(Direction::Up);
         self.wake(Direction::Down);
     }
 
-    /// Lets a direction look again.
+    /// Wakes the task that polls `direction`.
     pub(crate) fn wake(&self, direction: Direction) {
         match direction {
             Direction::Up => self.up.wake(),
@@ -153,9 +156,9 @@ impl Signal {
         }
     }
 
-    /// Ends the stream for what its client sent.
+    /// Ends the stream because the client violated the protocol.
     pub(crate) fn violate(&self, refusal: Refusal) {
-        // Only the first violation counts: it ends the stream.
+        // Only the first violation is kept, because it ends the stream.
         let _ = self.violation.set(refusal);
         self.raise(Phase::Violated);
     }
@@ -164,7 +167,8 @@ impl Signal {
         self.violation.get()
     }
 
-    /// Resolves once the node drains; for a stream that has no direction up.
+    /// Resolves when the node starts draining. Used by server-streaming calls, which have no
+    /// request direction.
     pub(crate) async fn draining(&self) {
         let reached = |context: &mut Context<'_>| match self.watch(Direction::Down, context) {
             Phase::Draining => Poll::Ready(()),
@@ -174,7 +178,8 @@ impl Signal {
     }
 }
 
-/// A stream's place in the registry; dropping it frees the place and tells the other direction.
+/// A stream's registration. Dropping it frees capacity in the registry and notifies the other
+/// direction.
 pub(crate) struct Ticket {
     streams: Streams,
     key: u64,
@@ -195,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_node_refuses_by_name_and_admits_again_after_one_has_left() {
+    fn full_registry_refuses_until_a_stream_closes() {
         let streams = Streams::new(1);
         let first = streams.enter("fra-n1").expect("there is room");
         let refused = streams.enter("fra-n1").map(drop).expect_err("full");
@@ -207,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_drain_is_spread_over_its_time() {
+    async fn drain_is_spread_over_the_period() {
         let streams = Streams::new(4);
         let tickets: Vec<_> = (0..4)
             .map(|_| streams.enter("fra-n1").expect("there is room"))

@@ -1,7 +1,11 @@
-//! What a client sends on its stream, as its owner pulls it.
-//! Promise: messages keep their order; what is refused here never reaches the owner and the stream goes on;
-//! the owner is told once that the client, or this node, goes away.
-//! Not here: what the messages mean (`attach`, `work`), what the client gets (`stream`).
+//! The request direction of a client stream, as pulled by the leader.
+//!
+//! Messages keep their order. A message that the edge refuses never reaches the leader and does not
+//! end the stream. The leader is notified exactly once when the client disconnects or this node
+//! drains.
+//!
+//! `customer_stream` and `agent_stream` interpret the messages, and `stream` handles the response
+//! direction.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -21,7 +25,7 @@ use super::streams::{Direction, Phase, Signal};
 use crate::errors::{message_too_large, stream_protocol};
 use crate::limits;
 
-/// Refusals made at the edge that wait for the client to read them.
+/// A bounded queue of refusals that the edge generated and the client has not read yet.
 pub(crate) struct RefusedHere<Down> {
     signal: Arc<Signal>,
     waiting: Mutex<VecDeque<Down>>,
@@ -39,7 +43,7 @@ impl<Down> RefusedHere<Down> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next one to be said.
+    /// Removes and returns the oldest refusal. Wakes the request direction if the queue was full.
     pub(crate) fn take(&self) -> Option<Down> {
         let mut waiting = self.waiting();
         let was_full = waiting.len() >= limits::STREAM_REFUSED_BOUND;
@@ -61,15 +65,16 @@ impl<Down> RefusedHere<Down> {
     }
 }
 
-/// Which messages of a stream are traced.
+/// Decides which messages of a stream are traced.
 pub(crate) struct Tracing {
     pub(crate) tracer: Tracer,
-    /// What the client said when it opened the stream.
+    /// The trace context that the client sent when it opened the stream.
     pub(crate) asked: Option<TraceParent>,
 }
 
 impl Tracing {
-    /// A message on its way up: as a part of a trace, if it changes something and is drawn or was asked for.
+    /// Wraps a message for forwarding. Attaches a trace if the message changes state and is either
+    /// sampled or traced by the client.
     fn passed(&self, message: forward_up::Request) -> StreamUp {
         let name = changing(&message).filter(|_| self.tracer.is_on());
         let span = name.and_then(|name| {
@@ -86,7 +91,8 @@ impl Tracing {
     }
 }
 
-/// The name of a message that becomes an entry; heartbeats and markers do not.
+/// Returns the span name for a message that produces a log entry, or `None` for heartbeats and
+/// indicators.
 fn changing(message: &forward_up::Request) -> Option<&'static str> {
     use pb::api::v1::{attach_request, work_request};
     match message {
@@ -104,7 +110,7 @@ fn changing(message: &forward_up::Request) -> Option<&'static str> {
     }
 }
 
-/// The direction from the client to the owner.
+/// The stream of validated requests from a client to the leader.
 pub(crate) struct ClientUps<K: Kind, I> {
     began: K::Began,
     inbound: I,
@@ -133,7 +139,7 @@ impl<K: Kind, I: Inbound<K::Up>> ClientUps<K, I> {
         &self.refused.signal
     }
 
-    /// What one message of the client becomes; none when nothing of it goes up.
+    /// Handles one read from the client. Returns the message to forward, if any.
     fn take(&mut self, message: Option<Result<K::Up, Status>>) -> Option<StreamUp> {
         match message {
             Some(Ok(message)) => match K::up(&self.began, message) {
@@ -166,7 +172,7 @@ impl<K: Kind, I: Inbound<K::Up>> Stream for ClientUps<K, I> {
                 let our_fault = phase == Phase::Draining;
                 return Poll::Ready(Some(StreamUp::Stop { our_fault }));
             }
-            // The client does not read what it was refused: it is not read either.
+            // Backpressure: stop reading from a client that is not reading its refusals.
             if this.refused.is_full() {
                 return Poll::Pending;
             }
@@ -184,7 +190,8 @@ impl<K: Kind, I: Inbound<K::Up>> ClientSide for ClientUps<K, I> {
     }
 }
 
-/// What a failed read says about the client: a refusal if it sent garbage, `None` if it has gone.
+/// Classifies a failed read from the client. Returns a refusal if the client sent an invalid
+/// message, or `None` if it disconnected.
 pub(crate) fn broken(status: &Status) -> Option<Refusal> {
     match status.code() {
         Code::OutOfRange => Some(message_too_large(
@@ -192,7 +199,7 @@ pub(crate) fn broken(status: &Status) -> Option<Refusal> {
             limits::RECEIVE_BYTES_MAX,
         )),
         Code::Internal | Code::InvalidArgument | Code::Unimplemented => Some(stream_protocol(
-            "the stream sent something that is not a message of this call",
+            "a message on the stream could not be decoded as this method's request type",
         )),
         _ => None,
     }

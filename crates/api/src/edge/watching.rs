@@ -1,6 +1,7 @@
-//! A floor stream: the counters as they change.
-//! Promise: something is said at least as often as the stream has told its reader; a slow reader gets fewer views.
-//! Not here: counting (`domain`), which replica is read (`Floor`).
+//! The real-time statistics stream for supervisors.
+//!
+//! Each update states the maximum time until the next one, and the stream keeps to it. A slow
+//! reader receives fewer updates. `StatsSource` chooses the replica to read.
 
 use std::time::Duration;
 
@@ -17,10 +18,11 @@ use super::{Edge, FloorDetail};
 use crate::errors::{node_draining, status};
 use crate::limits;
 
-/// Begins a stream with at most one view in the time that is asked for (0 for the usual pause).
+/// Starts a stream that sends at most one update per requested interval (0 selects the default).
 ///
 /// # Errors
-/// When the node drains or has too many streams.
+///
+/// Fails if the node is draining or has reached its stream limit.
 pub(crate) fn start(
     edge: &Edge,
     request: WatchFloorRequest,
@@ -60,22 +62,24 @@ pub(crate) fn start(
     Ok(Box::pin(responses))
 }
 
-/// A floor stream: polled by its connection, so a reader that is slow simply gets fewer views.
+/// The state of one statistics stream. The connection polls it, so a slow reader simply receives
+/// fewer updates.
 struct Watcher {
     edge: Edge,
     ticket: Ticket,
-    /// Of the node's own replica, if it has one.
+    /// The applied index of the local replica, if this node has one.
     applied: Option<watch::Receiver<u64>>,
     detail: FloorDetail,
     every: Duration,
-    /// When the next view is due.
+    /// When the next update is due.
     next: Instant,
-    /// The index of the last view; `None` before the first, which carries the endpoints.
+    /// The applied index of the last update. `None` before the first update, which also carries the
+    /// endpoints.
     shown: Option<u64>,
 }
 
 impl Watcher {
-    /// The next view, or how the stream ends.
+    /// Returns the next update, or the message that ends the stream.
     async fn next(&mut self) -> Result<FloorView, StreamEnded> {
         let signal = self.ticket.signal.clone();
         let edge = self.edge.clone();
@@ -106,7 +110,8 @@ impl Watcher {
                 self.applied = self.edge.floor().applied();
             }
             if let Some(applied) = self.applied.as_mut().filter(|_| self.shown.is_some()) {
-                // Nothing has changed: the ages still grow, so a view follows after some quiet turns.
+                // Durations keep growing even if the state does not change, so send an update after
+                // a few idle intervals anyway.
                 if let Ok(Err(_)) = tokio::time::timeout(quiet_max, applied.changed()).await {
                     return Err(going_away());
                 }
@@ -122,13 +127,14 @@ impl Watcher {
         }
     }
 
-    /// Whether a view is worth showing. The own replica was waited for; another node's was just asked.
+    /// Returns true if an update should be sent. With a local replica, the stream has already
+    /// waited for a change. With a remote one, the applied index must have changed.
     fn is_news(&self, view: &FloorView) -> bool {
         self.applied.is_some() || self.shown != Some(view.applied_index)
     }
 }
 
-/// The node goes away.
+/// Builds the final message for a node that is draining.
 fn going_away() -> StreamEnded {
     StreamEnded {
         reason: ErrorReason::NodeDraining.into(),
@@ -137,7 +143,7 @@ fn going_away() -> StreamEnded {
     }
 }
 
-/// No node with a replica answers this one.
+/// Builds the final message for when no node with a replica responds.
 fn unreachable() -> StreamEnded {
     StreamEnded {
         reason: ErrorReason::NotLeader.into(),

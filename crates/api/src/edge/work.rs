@@ -1,7 +1,7 @@
-//! An agent's stream as the edge sees it.
-//! Promise: a refused act leaves the stream on and gives its text back; responses are numbered from 1
-//! in the order in which the client gets them.
-//! Not here: moving messages (`stream`), answering them (`owner`).
+//! Edge handling of an agent's session stream.
+//!
+//! A refused action does not end the stream, and its text is returned as a draft. Responses are
+//! numbered from 1 in delivery order. `stream` moves the messages and `leader` handles them.
 
 use domain::ids::CellId;
 use pb::api::v1::work_request::Request;
@@ -16,16 +16,16 @@ use super::stream::{End, Kind, Upward};
 use crate::check;
 use crate::errors::{field_invalid, stream_protocol};
 
-/// What the edge remembers of an agent's stream.
+/// The edge's state for an agent stream.
 #[derive(Default)]
 pub(crate) struct WorkKind {
     number: u64,
 }
 
-/// Whose stream it is.
+/// The parameters from the stream's `hello` message.
 pub(crate) struct Desk {
     agent: String,
-    /// The agent's own cell.
+    /// The agent's home cell.
     home: CellId,
 }
 
@@ -36,7 +36,7 @@ impl Kind for WorkKind {
 
     fn begin(edge: &Edge, first: WorkRequest) -> Result<(Desk, ForwardUp), Refusal> {
         let Some(request @ Request::Hello(hello)) = &first.request else {
-            return Err(stream_protocol("the first message of a stream is `hello`"));
+            return Err(stream_protocol("the first message on this stream must be `hello`"));
         };
         check::act(request)?;
         let agent = hello.agent.clone();
@@ -56,10 +56,10 @@ impl Kind for WorkKind {
 
     fn up(desk: &Desk, message: WorkRequest) -> Upward<WorkResponse> {
         let Some(request) = &message.request else {
-            return Upward::Violation(stream_protocol("a message of a stream says what is done"));
+            return Upward::Violation(stream_protocol("the stream message has no request; set exactly one action"));
         };
         if matches!(request, Request::Hello(_)) {
-            return Upward::Violation(stream_protocol("`hello` comes once, and first"));
+            return Upward::Violation(stream_protocol("`hello` must be sent only once, as the first message on the stream"));
         }
         match check::act(request).and_then(|()| own_agent(desk, request)) {
             Ok(()) => Upward::Pass(forward_up::Request::Work(message)),
@@ -121,11 +121,11 @@ fn own_agent(desk: &Desk, request: &Request) -> Result<(), Refusal> {
     }
     Err(field_invalid(
         "agent",
-        format!("is not the stream's own, {}", desk.agent),
+        format!("must be empty or match the stream's agent, {}", desk.agent),
     ))
 }
 
-/// The answer to an act that was not done; its text goes back as a draft.
+/// Builds the response to a refused action. The action's text is returned as a draft.
 pub(crate) fn refused(request: &Request, refusal: Refusal) -> WorkResponse {
     let said = check::described(request);
     response(Response::Refused(WorkRefused {

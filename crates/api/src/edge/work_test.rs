@@ -1,4 +1,4 @@
-//! Claims about agents' streams at the edge; the test is client and owner.
+//! Tests for agent streams at the edge. The test acts as both the client and the leader.
 
 use futures::StreamExt;
 use pb::api::v1::work_request::Request as Act;
@@ -28,7 +28,7 @@ fn hello() -> WorkRequest {
 
 async fn next_refused(responses: &mut Responses<WorkResponse>) -> (u64, pb::api::v1::WorkRefused) {
     let response = responses.next().await.expect("a message");
-    match worked(response.expect("no status")) {
+    match worked(response.expect("no error status")) {
         (number, Worked::Refused(refused)) => (number, refused),
         other => panic!("not a refusal: {other:?}"),
     }
@@ -39,7 +39,7 @@ fn worked(response: WorkResponse) -> (u64, Worked) {
 }
 
 #[tokio::test]
-async fn an_agents_responses_are_numbered_and_a_refused_text_comes_back_as_a_draft() {
+async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
     let (edge, fake) = edge();
     let (client, sent) = client();
     let mut responses = start::<WorkKind>(&edge, sent, None).expect("a stream");
@@ -65,14 +65,14 @@ async fn an_agents_responses_are_numbered_and_a_refused_text_comes_back_as_a_dra
     assert_eq!(
         (
             number,
-            refused.refusal.expect("why").metadata["field"].as_str()
+            refused.refusal.expect("has error details").metadata["field"].as_str()
         ),
         (2, "agent")
     );
     let owner = fake
         .opened
         .lock()
-        .expect("no panic")
+        .expect("lock is not poisoned")
         .pop_front()
         .expect("opened");
     let welcome = WorkResponse {
@@ -84,13 +84,13 @@ async fn an_agents_responses_are_numbered_and_a_refused_text_comes_back_as_a_dra
         .try_send(StreamDown::Message(Box::new(forward_down::Response::Work(
             welcome,
         ))))
-        .expect("room");
+        .expect("has capacity");
     let (number, welcome) = worked(
         responses
             .next()
             .await
             .expect("a message")
-            .expect("no status"),
+            .expect("no error status"),
     );
     let Worked::Welcome(welcome) = welcome else {
         panic!("not a welcome")

@@ -1,6 +1,7 @@
-//! The cell's "no" and the ways in which an act can fail, as API refusals.
-//! Promise: total over both enums; the sentence begins with the machine's own.
-//! Not here: gRPC codes (`codes`).
+//! Maps ACD refusals and failed actions to API refusals.
+//!
+//! Every variant of both enums is mapped. The message of an ACD refusal starts with the ACD's own
+//! text and may add advice. gRPC status codes are assigned in `codes`.
 
 use conversation::ActError;
 use domain::cell::refusal::Refusal as Domain;
@@ -8,10 +9,10 @@ use pb::api::v1::{ErrorReason as R, Refusal};
 
 use super::{RefusalWith, disks_full, not_leader, outcome_unknown, quorum_lost, refusal};
 
-/// Retry hint while nodes are upgraded one after another, in milliseconds.
+/// Retry hint during a rolling upgrade, in milliseconds.
 const RETRY_UPGRADE_MS: u64 = 1_000;
 
-/// What a client reads when an act did not succeed.
+/// Converts a failed action into the refusal that the client receives.
 pub fn act_error(error: &ActError) -> Refusal {
     match error {
         ActError::Refused(refused) => domain(refused),
@@ -22,12 +23,12 @@ pub fn act_error(error: &ActError) -> Refusal {
         ActError::QuorumLost => quorum_lost(),
         ActError::OutcomeUnknown => outcome_unknown(),
         ActError::Exhausted { retry_after_ms } => {
-            refusal(R::ResourceExhausted, "too much is under way").retry((*retry_after_ms).max(1))
+            refusal(R::ResourceExhausted, "the cell has too many requests in progress; retry after a short delay").retry((*retry_after_ms).max(1))
         }
         ActError::NoRoom => disks_full(),
         ActError::TooNew(too_new) => refusal(
             R::ClusterForming,
-            format!("nodes are being upgraded: {too_new}"),
+            format!("this request is unavailable until the rolling upgrade finishes: {too_new}"),
         )
         .retry(RETRY_UPGRADE_MS),
         ActError::Lost { conversation } => {
@@ -37,7 +38,7 @@ pub fn act_error(error: &ActError) -> Refusal {
     }
 }
 
-/// What a client reads when the machine has refused.
+/// Converts an ACD refusal into the refusal that the client receives.
 pub fn domain(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -103,12 +104,12 @@ pub fn domain(refused: &Domain) -> Refusal {
         | Domain::LookAgain { .. }
         | Domain::TooManyClaims { .. }
         | Domain::LeaseTooEarly { .. } => later(refused),
-        // Only the leader proposes it, so no client reads this.
+        // Only the leader proposes this command, so no client sees this refusal.
         Domain::ArchiveDiffers { .. } => said(R::Internal),
     }
 }
 
-/// What was said cannot be taken as it is.
+/// Maps refusals caused by invalid request content.
 fn content(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -127,13 +128,13 @@ fn content(refused: &Domain) -> Refusal {
     }
 }
 
-/// What this side never may do.
+/// Maps the refusal of an action that this actor is never allowed to perform.
 fn not_allowed(refused: &Domain) -> Refusal {
-    let hint = "nothing was done, and asking again will not help";
+    let hint = "the request had no effect and should not be retried";
     refusal(R::NotAllowed, format!("{refused}; {hint}"))
 }
 
-/// Refusals for a queue's sake; `text` is what the customer reads.
+/// Maps refusals related to a queue. The `text` metadata is the message to show to the customer.
 fn queue(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -165,7 +166,8 @@ fn queue(refused: &Domain) -> Refusal {
         }
         Domain::QueueNotPaused { queue, by_plan } => {
             let said = match by_plan {
-                true => format!("{refused}; the floor plan pauses it: apply one that does not"),
+                true => format!("{refused}; it is paused in the routing configuration, so change it there and \
+                 run `antiphon routing apply`"),
                 false => refused.to_string(),
             };
             refusal(R::QueueNotPaused, said)
@@ -187,7 +189,7 @@ fn queue(refused: &Domain) -> Refusal {
     }
 }
 
-/// Refusals for an agent's sake.
+/// Maps refusals related to an agent.
 fn agent(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -222,7 +224,8 @@ fn agent(refused: &Domain) -> Refusal {
     }
 }
 
-/// Refusals by session, epoch or ownership.
+/// Maps fencing refusals: a stale session, a stale owner epoch, or an agent who is not the
+/// assignee.
 fn fence(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -247,8 +250,8 @@ fn fence(refused: &Domain) -> Refusal {
         ),
         Domain::NotOwner { agent, owner } => {
             let hint = match owner {
-                Some(owner) => format!("{owner} does: ask for a transfer"),
-                None => "nobody does at present: wait for an offer of it".to_owned(),
+                Some(owner) => format!("it is assigned to {owner}, so request a transfer first"),
+                None => "wait for an offer and accept it first".to_owned(),
             };
             named(
                 refusal(R::NotOwner, format!("{refused}; {hint}")).with("agent", agent),
@@ -260,7 +263,7 @@ fn fence(refused: &Domain) -> Refusal {
     }
 }
 
-/// Refusals for an offer's sake.
+/// Maps refusals related to an offer.
 fn offer(refused: &Domain) -> Refusal {
     let said = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -285,7 +288,8 @@ fn offer(refused: &Domain) -> Refusal {
     }
 }
 
-/// Refusals that end by waiting: all carry a hint, so the request keeps its id.
+/// Maps transient refusals. Each carries a retry hint, so the client retries with the same request
+/// ID.
 fn later(refused: &Domain) -> Refusal {
     let said = |reason, after_ms: u64| refusal(reason, refused.to_string()).retry(after_ms.max(1));
     match refused {
@@ -315,7 +319,8 @@ fn later(refused: &Domain) -> Refusal {
         } => said(R::ArchiveBehind, *retry_after_ms)
             .with("waiting", waiting)
             .with("bytes", bytes),
-        // It left while the act was on its way: the same request finds it in the archive.
+        // The conversation was archived while the action was in flight. A retry finds it in the
+        // archive.
         Domain::LookAgain {
             conversation,
             retry_after_ms,

@@ -1,15 +1,15 @@
-//! Which gRPC code each reason travels under.
-//! Promise: total over `ErrorReason`; the compiler asks for a line when a reason is added.
-//! Not here: the reasons' values.
+//! Maps each `ErrorReason` to a gRPC status code. The match is exhaustive, so a new reason does not
+//! compile until it is mapped.
 
 use pb::api::v1::ErrorReason as R;
 use tonic::Code;
 
-/// The gRPC code of a reason.
+/// Returns the gRPC status code for a reason.
 ///
-/// `UNAVAILABLE` is given only where certainly nothing was done, so that a generic client or proxy
-/// that retries on it by itself is right to do so. `OUTCOME_UNKNOWN` is `UNKNOWN`: the call may have
-/// been done, and only a caller that keeps its request id may ask again. `STORED_HERE` likewise: it will be.
+/// `UNAVAILABLE` is used only if the request was definitely not applied, so generic clients and
+/// proxies can safely retry it. `OUTCOME_UNKNOWN` maps to `UNKNOWN`: the request may have been
+/// applied, and is safe to retry only with the same request ID. `SPOOLED` also maps to `UNKNOWN`,
+/// because the request will be applied later.
 pub fn code(reason: R) -> Code {
     match reason {
         R::Unspecified | R::OutcomeUnknown | R::StoredHere => Code::Unknown,

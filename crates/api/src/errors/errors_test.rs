@@ -1,4 +1,4 @@
-//! Claims about the one mapping of errors.
+//! Tests for the mapping from refusals to gRPC statuses.
 
 use domain::cell::refusal::Refusal as Domain;
 use pb::api::v1::{ErrorReason, Refusal};
@@ -7,7 +7,7 @@ use tonic_types::StatusExt;
 
 use super::*;
 
-/// Every reason of the schema, `NODE_UNREACHABLE` being the last.
+/// Returns every reason in the schema, and checks that the list reaches `NODE_UNREACHABLE`.
 fn reasons() -> Vec<ErrorReason> {
     let all: Vec<_> = (0..1_000)
         .map_while(|number| ErrorReason::try_from(number).ok())
@@ -17,7 +17,7 @@ fn reasons() -> Vec<ErrorReason> {
 }
 
 #[test]
-fn every_reason_has_a_code_and_a_name_that_error_info_allows() {
+fn every_reason_has_a_code_and_a_valid_error_info_name() {
     for reason in reasons() {
         assert_ne!(code(reason), Code::Ok, "{reason:?}");
         let text = reason_text(reason);
@@ -34,7 +34,7 @@ fn every_reason_has_a_code_and_a_name_that_error_info_allows() {
 }
 
 #[test]
-fn unavailable_means_certainly_not_done() {
+fn unavailable_means_definitely_not_applied() {
     use ErrorReason as R;
     let not_done = [
         R::PlanBehind,
@@ -76,13 +76,13 @@ fn a_status_carries_one_error_info_and_a_retry_hint() {
 }
 
 #[test]
-fn a_refusal_for_good_has_no_retry_hint() {
+fn permanent_refusal_has_no_retry_hint() {
     let status = status(message_empty());
     assert!(status.get_error_details().retry_info().is_none());
 }
 
 #[test]
-fn failures_of_the_machinery_are_told_apart() {
+fn action_errors_map_to_expected_reasons() {
     use ErrorReason as R;
     use conversation::ActError;
     let conversation = "c1-7".parse().unwrap();

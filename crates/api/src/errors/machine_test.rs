@@ -1,4 +1,4 @@
-//! Claims about what clients are told of each refusal of the machine.
+//! Tests for the reason and metadata that clients receive for each ACD refusal.
 
 use domain::cell::refusal::Refusal as Domain;
 use domain::ids::*;
@@ -23,17 +23,17 @@ fn offer_id() -> OfferId {
 }
 
 fn ana() -> AgentId {
-    AgentId::new("ana").expect("a name")
+    AgentId::new("ana").expect("valid name")
 }
 
 fn billing() -> QueueId {
-    QueueId::new("billing").expect("a name")
+    QueueId::new("billing").expect("valid name")
 }
 
 type Case = (Domain, ErrorReason, &'static [&'static str]);
 
-/// One of each refusal of the machine with the reason and the metadata keys that clients get.
-/// `covered` below fails to compile when a variant is added here or there alone.
+/// Returns one instance of each ACD refusal with its expected reason and metadata keys.
+/// `case_index` fails to compile if a variant is missing.
 fn every_refusal() -> Vec<Case> {
     let parts = [
         first_cases(),
@@ -362,7 +362,7 @@ fn sixth_cases() -> Vec<Case> {
         (
             Domain::QueuePausedAlready {
                 queue: billing(),
-                by: StaffId::new("mia").expect("a name"),
+                by: StaffId::new("mia").expect("valid name"),
                 why: "maintenance".into(),
             },
             R::QueuePaused,
@@ -429,7 +429,8 @@ fn seventh_cases() -> Vec<Case> {
     ]
 }
 
-/// Which line of `every_refusal` stands for a variant: total, so that a new variant needs a line.
+/// Returns the index of a variant in `every_refusal`. The match is exhaustive, so a new variant
+/// needs a new case.
 fn covered(refused: &Domain) -> usize {
     match refused {
         Domain::ConversationNotFound { .. } => 0,
@@ -479,7 +480,7 @@ fn covered(refused: &Domain) -> usize {
 }
 
 #[test]
-fn every_refusal_of_the_machine_has_its_reason_and_carries_its_values() {
+fn every_acd_refusal_has_its_reason_and_metadata() {
     for (at, (refused, reason, keys)) in every_refusal().into_iter().enumerate() {
         assert_eq!(covered(&refused), at, "{refused:?}");
         let refusal = domain(&refused);
@@ -493,7 +494,7 @@ fn every_refusal_of_the_machine_has_its_reason_and_carries_its_values() {
 }
 
 #[test]
-fn a_refusal_that_ends_by_waiting_says_how_long() {
+fn transient_refusals_have_a_retry_hint() {
     for (refused, ..) in every_refusal() {
         let waits = format!("{refused:?}").contains("retry_after_ms");
         assert_eq!(domain(&refused).retry_after_ms > 0, waits, "{refused:?}");

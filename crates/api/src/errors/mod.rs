@@ -1,7 +1,8 @@
-//! The one mapping from refusals and failures to what clients read.
-//! Promise: each cause has one stable reason; every value of the sentence is in the metadata; a
-//! retry hint says that the same request id may be tried again.
-//! Not here: deciding (`domain`), retrying (`client`).
+//! Builds the errors that clients receive.
+//!
+//! Each cause has one stable reason. Every value in an error message is also in the metadata, so
+//! clients never need to parse messages. A retry hint means that the request may be retried with
+//! the same request ID; the `client` crate does this automatically.
 
 mod acts;
 mod codes;
@@ -18,10 +19,10 @@ use crate::limits;
 pub use acts::{act_error, domain};
 pub use codes::code;
 
-/// The `domain` of every `google.rpc.ErrorInfo` of this API.
+/// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
 pub const ERROR_DOMAIN: &str = "antiphon";
 
-/// A refusal without values and without a retry hint.
+/// Creates a refusal with no metadata and no retry hint.
 pub fn refusal(reason: ErrorReason, message: impl Into<String>) -> Refusal {
     Refusal {
         reason: reason.into(),
@@ -30,13 +31,13 @@ pub fn refusal(reason: ErrorReason, message: impl Into<String>) -> Refusal {
     }
 }
 
-/// The reason without the enum's prefix, as it travels in `ErrorInfo`.
+/// Returns the name of a reason without the `ERROR_REASON_` prefix, as it appears in `ErrorInfo`.
 pub fn reason_text(reason: ErrorReason) -> &'static str {
     let name = reason.as_str_name();
     name.strip_prefix("ERROR_REASON_").unwrap_or(name)
 }
 
-/// A refusal as the end of a call or stream.
+/// Converts a refusal into a gRPC status with `ErrorInfo` and, if it has a retry hint, `RetryInfo`.
 pub fn status(refusal: Refusal) -> Status {
     let reason = refusal.reason();
     let mut details = ErrorDetails::new();
@@ -47,12 +48,12 @@ pub fn status(refusal: Refusal) -> Status {
     Status::with_error_details(code(reason), refusal.message, details)
 }
 
-/// Adds values and hints to a refusal.
+/// Builder methods that add metadata and a retry hint to a refusal.
 pub trait RefusalWith: Sized {
-    /// Adds a value of the sentence under its lowerCamel key.
+    /// Adds a metadata value. `key` is in lowerCamelCase.
     #[must_use]
     fn with(self, key: &str, value: impl ToString) -> Self;
-    /// Says after how many milliseconds to try again with the same request id.
+    /// Sets the delay in milliseconds after which the client may retry with the same request ID.
     #[must_use]
     fn retry(self, after_ms: u64) -> Self;
 }
@@ -69,61 +70,64 @@ impl RefusalWith for Refusal {
     }
 }
 
-/// A field is missing or malformed; `problem` completes the sentence "`field` ...".
+/// Returns `FIELD_INVALID` for a missing or malformed field. The message is `field` followed by
+/// `problem`, such as "is required".
 pub fn field_invalid(field: &str, problem: impl std::fmt::Display) -> Refusal {
     refusal(ErrorReason::FieldInvalid, format!("{field} {problem}"))
         .with("field", field)
         .with("problem", problem)
 }
 
-/// The message has no text.
+/// Returns `MESSAGE_EMPTY` for a message without text.
 pub fn message_empty() -> Refusal {
-    refusal(ErrorReason::MessageEmpty, "the message is empty")
+    refusal(ErrorReason::MessageEmpty, "the message text must not be empty")
 }
 
-/// The message has more bytes than allowed.
+/// Returns `MESSAGE_TOO_LARGE` for a message of `bytes` bytes that exceeds `limit`.
 pub fn message_too_large(bytes: usize, limit: usize) -> Refusal {
     refusal(
         ErrorReason::MessageTooLarge,
-        format!("the message has {bytes} bytes, {limit} are allowed"),
+        format!("the message is too large: {bytes} bytes exceeds the limit of {limit} bytes"),
     )
     .with("bytes", bytes)
     .with("limitBytes", limit)
 }
 
-/// What was sent is not a message of the call.
+/// Returns `MESSAGE_MALFORMED` for a request that cannot be decoded.
 pub fn message_malformed() -> Refusal {
     refusal(
         ErrorReason::MessageMalformed,
-        "what was sent is not a message of this call",
+        "the request could not be decoded as this method's request type; check that the client \
+         uses the antiphon.api.v1 schema",
     )
 }
 
-/// No archive can be read at present.
+/// Returns `ARCHIVE_UNREACHABLE`, with a retry hint, for when no archive is currently readable.
 pub fn archive_unreachable(why: impl std::fmt::Display) -> Refusal {
     refusal(ErrorReason::ArchiveUnreachable, why.to_string()).retry(limits::RETRY_ARCHIVE_MS)
 }
 
-/// The stream sent something that does not fit its protocol.
+/// Returns `STREAM_PROTOCOL` for a message that violates the stream's protocol.
 pub fn stream_protocol(problem: impl Into<String>) -> Refusal {
     refusal(ErrorReason::StreamProtocol, problem)
 }
 
-/// This node goes away.
+/// Returns `NODE_DRAINING`, with a retry hint, for a node that is draining.
 pub fn node_draining(node: &str) -> Refusal {
     refusal(
         ErrorReason::NodeDraining,
-        format!("node {node} is going away"),
+        format!("node {node} is draining; connect to another node and retry"),
     )
     .with("node", node)
     .retry(limits::RETRY_ELSEWHERE_MS)
 }
 
-/// Certainly not done: whoever was asked does not lead; `leader` names the node that does.
+/// Returns `NOT_LEADER`, with a retry hint. The request was not applied. `leader` is the current
+/// leader, if known.
 pub fn not_leader(leader: Option<&str>) -> Refusal {
     let refused = refusal(
         ErrorReason::NotLeader,
-        "the node that was asked does not lead the group",
+        "the request did not reach the current leader and was not applied; retry after a short delay",
     );
     let refused = match leader {
         Some(leader) => refused.with("leader", leader),
@@ -132,35 +136,38 @@ pub fn not_leader(leader: Option<&str>) -> Refusal {
     refused.retry(limits::RETRY_LEADER_MS)
 }
 
-/// Certainly not done: no quorum can be reached.
+/// Returns `QUORUM_LOST`, with a retry hint. The request was not applied.
 pub fn quorum_lost() -> Refusal {
-    refusal(ErrorReason::QuorumLost, "no quorum can be reached").retry(limits::RETRY_QUORUM_MS)
+    refusal(ErrorReason::QuorumLost, "a quorum of replicas is unreachable, so the request was not applied; retry after a short delay").retry(limits::RETRY_QUORUM_MS)
 }
 
-/// There is no floor plan yet.
+/// Returns `CLUSTER_FORMING`, with a retry hint, for when no routing configuration is active yet.
 pub fn no_plan() -> Refusal {
-    refusal(ErrorReason::ClusterForming, "no floor plan is in force yet")
+    refusal(ErrorReason::ClusterForming, "no routing configuration is active yet; retry after the cluster has finished starting")
         .retry(limits::RETRY_QUORUM_MS)
 }
 
-/// May have been done.
+/// Returns `OUTCOME_UNKNOWN`, with a retry hint. The request may or may not have been applied.
 pub fn outcome_unknown() -> Refusal {
     if planted(Mutant::UnknownToldAsRefused) {
-        return refusal(ErrorReason::NotAllowed, "it was not done");
+        return refusal(ErrorReason::NotAllowed, "the request was not applied");
     }
     refusal(
         ErrorReason::OutcomeUnknown,
-        "the outcome is unknown: ask again with the same request id",
+        "the request may or may not have been applied; retry with the same request_id, which \
+         never applies it twice",
     )
     .retry(limits::RETRY_LEADER_MS)
 }
 
-/// Done in one cell at least and, for what `why` says, not confirmed by the others, which `cells` names.
+/// Returns `OUTCOME_UNKNOWN` for an action that at least one cell applied. `cells` lists the cells
+/// that did not confirm it, and `why` is the cause.
 pub(crate) fn partly_done(cells: &str, why: &Refusal) -> Refusal {
     refusal(
         ErrorReason::OutcomeUnknown,
         format!(
-            "it is done, but these cells have not confirmed it: {cells} ({}); ask again with the same request id",
+            "the request was applied in some cells but not confirmed by {cells} ({}); retry with \
+             the same request_id to complete it",
             why.message
         ),
     )
@@ -168,47 +175,52 @@ pub(crate) fn partly_done(cells: &str, why: &Refusal) -> Refusal {
     .retry(limits::RETRY_LEADER_MS.max(why.retry_after_ms))
 }
 
-/// Certainly not done: nothing is stored until somebody makes room, and reading goes on.
+/// Returns `RESOURCE_EXHAUSTED`, with a retry hint, for full disks. The request was not applied.
+/// Writes fail until space is freed, but reads still work.
 pub fn disks_full() -> Refusal {
-    let message = "the disks of the nodes are full: nothing is stored until they have room";
+    let message = "the nodes' disks are full; writes are refused until an operator frees disk space";
     refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
 }
 
-/// A bound was reached; `what` is what there are too many of.
+/// Returns `RESOURCE_EXHAUSTED`, with a retry hint, for a limit that was reached. `what` is a
+/// plural noun for the limited resource.
 pub fn exhausted(what: &str, limit: usize) -> Refusal {
     refusal(
         ErrorReason::ResourceExhausted,
-        format!("{what} are at their limit of {limit}"),
+        format!("too many {what} (limit {limit}); retry after a short delay"),
     )
     .with("what", what)
     .with("limit", limit)
     .retry(limits::RETRY_BUSY_MS)
 }
 
-/// This node has as many streams as it takes; others may have room, so its clients go there.
+/// Returns `RESOURCE_EXHAUSTED` for a node at its stream limit. The retry hint is short because
+/// another node may have capacity.
 pub(crate) fn node_full(node: &str, limit: usize) -> Refusal {
     refusal(
         ErrorReason::ResourceExhausted,
-        format!("node {node} has {limit} streams and takes no more; another node may have room"),
+        format!("node {node} has reached its limit of {limit} open streams; connect to another node"),
     )
     .with("node", node)
     .with("limit", limit)
     .retry(limits::RETRY_ELSEWHERE_MS)
 }
 
-/// The client reads too slowly.
+/// Returns `SLOW_CONSUMER`, with a retry hint, for a client that does not read its stream fast
+/// enough.
 pub fn slow_consumer() -> Refusal {
     refusal(
         ErrorReason::SlowConsumer,
-        "the client reads too slowly; resume from the cursor",
+        "the client did not read the stream fast enough; reconnect and resume from the last cursor",
     )
     .retry(limits::RETRY_BUSY_MS)
 }
 
-/// A defect of the server itself. The sentence goes to the client, so it names no value of a person.
+/// Logs a server bug and returns `INTERNAL`. The message is sent to the client, so it must not
+/// contain personal data.
 pub fn internal(what: impl Into<String>) -> Refusal {
     let what = what.into();
-    tracing::error!(what, "a call met a defect");
+    tracing::error!(what, "internal error while handling a call");
     refusal(ErrorReason::Internal, what)
 }
 

@@ -1,6 +1,7 @@
-//! What the leaders of other cells ask of a cell.
-//! Promise: what is answered was committed; idle slots alone are a hint.
-//! Not here: asking other cells (`router`), what a claim means (`domain::cell::across`).
+//! Handles requests from the leaders of other cells.
+//!
+//! Responses reflect committed state, except that idle capacity is only a hint. `router` sends
+//! these requests, and `acd::cross_cell` defines what a remote agent request means.
 
 use domain::cell::across::{ASKED_MAX, AskAgent, InCommon};
 use domain::cell::command::Command;
@@ -22,7 +23,7 @@ use crate::convert;
 use crate::errors::{act_error, internal, not_leader};
 
 impl CellOwner {
-    /// Answers another cell.
+    /// Dispatches a request from another cell.
     pub(super) async fn answer_cell(&self, request: Request) -> CallAnswer {
         match request {
             Request::Reserve(asked) => {
@@ -39,7 +40,7 @@ impl CellOwner {
                     Ok(Done::Claimed(answer)) => {
                         Ok(Response::Claimed(across::claim_answer_to_wire(&answer)))
                     }
-                    Ok(_) => Err(internal("a claim was answered with something else")),
+                    Ok(_) => Err(internal("a remote agent request produced an unexpected result type")),
                     Err(error) => Err(act_error(&error)),
                 }
             }
@@ -67,7 +68,7 @@ impl CellOwner {
             Request::GiveRegion(asked) => self.give_region(&asked).await,
             Request::TakeRegion(said) => self.take_region(&said).await,
             Request::GiveAgents(asked) => self.give_agents(&asked).await,
-            _ => Err(internal("another cell has asked for something else")),
+            _ => Err(internal("unsupported request type from another cell")),
         }
     }
 
@@ -153,6 +154,6 @@ impl CellOwner {
 
 pub(super) fn unreadable(error: wire::WireError) -> Refusal {
     internal(format!(
-        "what another cell has sent cannot be read: {error}"
+        "failed to decode a request from another cell: {error}"
     ))
 }

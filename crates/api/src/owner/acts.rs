@@ -1,6 +1,8 @@
-//! Acts of one stream that are under way.
-//! Promise: each reaches the cell before the next one is looked at; the bound is the caller's to keep.
-//! Not here: what an answer becomes on the stream (`customer`, `desk`).
+//! Tracks the in-flight actions of one stream.
+//!
+//! Each action is submitted to the cell before the next one is read, which preserves their order.
+//! The caller enforces the limit on in-flight actions through `poll_capacity`. `customer` and
+//! `agent_session` turn the results into responses.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -19,32 +21,32 @@ use tokio::time::{Sleep, sleep};
 use super::named::Failed;
 use crate::limits;
 
-/// What was asked, and what came of it.
+/// An action's tag and its result.
 pub(crate) type Answered<A> = (A, Result<Done, Failed>);
 
-/// Acts under way, each with what identifies it to its client.
+/// The in-flight actions of a stream. Each has a tag of type `A` that identifies it to the client.
 pub(crate) struct Acts<A> {
     handle: CellHandle,
-    /// Of what the acts that are started now are a part.
+    /// The trace that newly started actions belong to.
     trace: Option<Trace>,
     under_way: FuturesUnordered<About<A>>,
-    /// Until when a client that writes more often than it may is not read.
+    /// While this timer runs, messages from a rate-limited client are not read.
     held: Option<Pin<Box<Sleep>>>,
 }
 
-/// An act under way.
+/// One in-flight action.
 struct About<A> {
     about: Option<A>,
     way: Way,
-    /// Ends with the answer.
+    /// The action's span, which ends when the result arrives.
     span: Option<OpenSpan>,
 }
 
-/// What is waited for.
+/// The future that produces an action's result.
 enum Way {
-    /// One entry.
+    /// A single log entry in this cell.
     Act(Act),
-    /// More than that.
+    /// An action with several steps, such as one that first calls another cell.
     Longer(BoxFuture<'static, Result<Done, Failed>>),
 }
 
@@ -71,12 +73,12 @@ impl<A: Unpin> Acts<A> {
         }
     }
 
-    /// Starts an act: it has been handed to its conversation when this returns. Gives the answer if
-    /// there is one at once.
+    /// Starts an action. It has been submitted to its conversation by the time this returns.
+    /// Returns the result if it is available immediately.
     pub(crate) fn start(&mut self, about: A, command: Command) -> Option<Answered<A>> {
         let (mut act, span) = self.begin(command);
-        // Polled here and not only by the set: the set promises no order among new futures, and the
-        // order of a client's sends is kept.
+        // Poll once here because `FuturesUnordered` does not guarantee the order in which it first
+        // polls new futures, and a client's messages must stay in order.
         if let Some(outcome) = (&mut act).now_or_never() {
             let outcome = outcome.map_err(Failed::Here);
             self.note(&outcome);
@@ -90,7 +92,8 @@ impl<A: Unpin> Acts<A> {
         None
     }
 
-    /// Waits for an act that is more than an entry of this cell. Acts that are started later may overtake it.
+    /// Tracks an action that involves more than one log entry in this cell. Actions started later
+    /// may complete before it.
     pub(crate) fn follow(&mut self, about: A, answer: BoxFuture<'static, Result<Done, Failed>>) {
         self.under_way.push(About {
             about: Some(about),
@@ -99,7 +102,7 @@ impl<A: Unpin> Acts<A> {
         });
     }
 
-    /// Says of what the acts that are started from now on are a part.
+    /// Sets the trace that subsequently started actions belong to.
     pub(crate) fn trace(&mut self, trace: Option<Trace>) {
         self.trace = trace;
     }
@@ -108,13 +111,13 @@ impl<A: Unpin> Acts<A> {
         let Some(trace) = self.trace else {
             return (self.handle.begin(command), None);
         };
-        let span = self.handle.tracer().after(trace, "act", SpanKind::Consumer);
-        // Where nothing is made of spans here, the trace still goes on.
+        let span = self.handle.tracer().after(trace, "handle action", SpanKind::Consumer);
+        // Propagate the trace even if this node does not record spans.
         let trace = span.as_ref().map_or(trace, OpenSpan::trace);
         (self.handle.within(trace).begin(command), span)
     }
 
-    /// The next answer; pending while nothing is under way.
+    /// Polls for the next completed action. Returns `Pending` if none is in flight.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Answered<A>> {
         match self.under_way.poll_next_unpin(context) {
             Poll::Ready(Some(Some(answered))) => {
@@ -125,8 +128,8 @@ impl<A: Unpin> Acts<A> {
         }
     }
 
-    /// A client that was told to wait is not read for a while: to answer each message of a flood would
-    /// cost those beside it more than the flood itself.
+    /// Pauses reading if the client was rate limited. Refusing every message of a flood would cost
+    /// other clients more than the flood itself.
     fn note(&mut self, outcome: &Result<Done, Failed>) {
         if let Err(Failed::Here(ActError::Refused(Refusal::TooManyRequests { retry_after_ms }))) =
             outcome
@@ -136,13 +139,13 @@ impl<A: Unpin> Acts<A> {
         }
     }
 
-    /// Ready while the client's next message may be read.
+    /// Returns `Ready` if the client's next message may be read.
     pub(crate) fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if let Some(held) = &mut self.held {
             std::task::ready!(held.poll_unpin(context));
             self.held = None;
         }
-        // Whoever ends an act looks again.
+        // No waker is needed, because the stream polls again whenever an action completes.
         match self.under_way.len() < limits::STREAM_ACTS_MAX {
             true => Poll::Ready(()),
             false => Poll::Pending,

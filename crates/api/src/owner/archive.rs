@@ -1,7 +1,8 @@
-//! Searching the ended conversations of a cell, and summing them up, for supervisors.
-//! Promise: newest first, paged, capped, from the end of a conversation on; a filter that says two things is
-//! refused.
-//! Not here: reading one conversation, which is the same for open ones (`lists`, `calls`).
+//! Archive search and historical reports for one cell.
+//!
+//! A conversation is searchable as soon as it ends. Results are paginated, newest first, and
+//! conflicting filters are refused. Reading a single conversation works the same way for open and
+//! archived ones, and is in `lists` and `calls`.
 
 use conversation::{archive_key, archive_place};
 use domain::ids::{AccountId, CustomerKey};
@@ -40,7 +41,8 @@ impl CellOwner {
         })
     }
 
-    /// What ended on days that were, summed up, and how busy agents were. What the plan no longer has may have ended before.
+    /// Returns historical totals for ended conversations, with agent occupancy. A queue or agent
+    /// that is no longer configured is still reported if it has data.
     pub(super) async fn report(
         &self,
         request: &GetReportRequest,
@@ -57,7 +59,7 @@ impl CellOwner {
         Ok(found)
     }
 
-    /// Refuses the name of a queue or an agent that there is not.
+    /// Returns a not-found refusal if the request names an unknown queue or agent.
     async fn check_known(&self, request: &GetReportRequest) -> Result<(), Refusal> {
         let name = request.name.clone();
         match request.by() {
@@ -71,7 +73,7 @@ impl CellOwner {
     }
 }
 
-/// The token of the page after a place.
+/// Returns the page token that resumes after `position`.
 fn token(place: ArchivePlace) -> String {
     let place = Place {
         group: 0,
@@ -81,16 +83,18 @@ fn token(place: ArchivePlace) -> String {
     place.token()
 }
 
-/// What a search asks for.
+/// Converts a search request into an archive query.
 ///
 /// # Errors
-/// When it is for two things, a name is none, or its page token was given out by no search.
+///
+/// Returns `FIELD_INVALID` if both `customer` and `agent` are set, or if a name or the page token
+/// is invalid.
 pub fn query(request: &SearchArchiveRequest) -> Result<ArchiveQuery, Refusal> {
     let by = match (request.customer.is_empty(), request.agent.is_empty()) {
         (false, false) => {
             return Err(field_invalid(
                 "agent",
-                "a search is for a customer or for an agent, not for both",
+                "cannot be combined with customer; set only one of them",
             ));
         }
         (false, true) => {
@@ -119,13 +123,13 @@ pub fn query(request: &SearchArchiveRequest) -> Result<ArchiveQuery, Refusal> {
     })
 }
 
-/// The days in which the asked time lies.
+/// Converts a report request into a query for the whole days that overlap its time range.
 fn report_query(request: &GetReportRequest) -> Result<ReportQuery, Refusal> {
     let day = |wall_ms| day_of(wall_ms).map_or(u32::MAX, u32::from);
     let to = match request.to_ms {
         0 => u32::MAX,
         to if to <= request.from_ms => {
-            return Err(field_invalid("to_ms", "it is not after `from_ms`"));
+            return Err(field_invalid("to_ms", "must be later than from_ms"));
         }
         to => day(to - 1),
     };
@@ -141,19 +145,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_for_a_customer_and_an_agent_is_refused() {
+    fn search_by_both_customer_and_agent_is_refused() {
         let asked = SearchArchiveRequest {
             customer: "zoe".to_owned(),
             account: "web".to_owned(),
             agent: "ana".to_owned(),
             ..SearchArchiveRequest::default()
         };
-        let refused = query(&asked).expect_err("it says two things");
+        let refused = query(&asked).expect_err("the filters conflict");
         assert_eq!(refused.metadata["field"], "agent");
     }
 
     #[test]
-    fn a_report_is_of_whole_days() {
+    fn report_covers_whole_days() {
         const DAY_MS: u64 = 86_400_000;
         let days = |from_ms, to_ms| {
             let asked = GetReportRequest {
@@ -166,7 +170,7 @@ mod tests {
         assert_eq!(days(0, 0), Ok(0..=u32::MAX));
         assert_eq!(days(2 * DAY_MS + 5, 3 * DAY_MS), Ok(2..=2));
         assert_eq!(days(2 * DAY_MS + 5, 3 * DAY_MS + 1), Ok(2..=3));
-        let refused = days(2 * DAY_MS, 2 * DAY_MS).expect_err("it is no time at all");
+        let refused = days(2 * DAY_MS, 2 * DAY_MS).expect_err("the time range is empty");
         assert_eq!(refused.metadata["field"], "to_ms");
     }
 }

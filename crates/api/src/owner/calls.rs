@@ -1,6 +1,7 @@
-//! Unary calls at the leader of a cell.
-//! Promise: a call that changes something is one entry; one that reads is linearizable.
-//! Not here: streams (`customer`, `desk`), listings (`lists`).
+//! Handles unary calls on the leader of a cell.
+//!
+//! A write is a single log entry and a read is linearizable. Streams are handled in `customer` and
+//! `agent_session`, and listings in `lists`.
 
 use std::ops::ControlFlow;
 
@@ -22,7 +23,7 @@ use crate::errors::{act_error, domain as refused_by_domain, internal};
 use crate::{check, limits};
 
 impl CellOwner {
-    /// Answers a call.
+    /// Dispatches a unary call.
     pub(super) async fn answer(
         &self,
         request: Request,
@@ -65,7 +66,7 @@ impl CellOwner {
         }
     }
 
-    /// Answers a supervisor's act.
+    /// Dispatches a supervisor action, and passes any other call to `read`.
     async fn supervise(&self, request: Request) -> CallAnswer {
         let (command, answer) = match request {
             Request::TransferConversation(request) => {
@@ -108,7 +109,7 @@ impl CellOwner {
         self.done(command).await.map(|()| answer)
     }
 
-    /// Answers a call that changes nothing.
+    /// Dispatches a read-only call.
     async fn read(&self, request: Request) -> Result<forward_answer::Response, Refusal> {
         match request {
             Request::ListEarlier(request) => {
@@ -142,7 +143,7 @@ impl CellOwner {
                 .await
                 .map(Response::ExplainAgent),
             _ => Err(internal(
-                "a call has reached a cell that is not a cell's to answer",
+                "the request was routed to a cell, which does not handle this request type",
             )),
         }
     }
@@ -196,7 +197,7 @@ impl CellOwner {
                     endpoints: Vec::new(),
                 })
             }
-            _ => Err(internal("an open was answered as another command")),
+            _ => Err(internal("opening a conversation produced an unexpected result type")),
         }
     }
 
@@ -204,11 +205,12 @@ impl CellOwner {
         let conversation = check::conversation(&request.conversation_id)?;
         match self.act(convert::send(request, conversation)?).await? {
             Done::Sent(sent) => Ok(self.stored(request.request_id.clone(), sent)),
-            _ => Err(internal("a message was answered as another command")),
+            _ => Err(internal("sending a message produced an unexpected result type")),
         }
     }
 
-    /// What a customer hears of a message that is stored. If it was the first one, it finds its queue now.
+    /// Builds the acknowledgment for a committed customer message. If it is the first message, also
+    /// starts classifying the conversation.
     pub(super) fn stored(&self, request_id: String, sent: Sent) -> SendResponse {
         self.sort_by_words(sent.conversation, Some(sent.sequence));
         SendResponse {
@@ -247,11 +249,11 @@ impl CellOwner {
                 done: Some(desk::unary(self, act, edge).await?),
                 log_in: None,
             }),
-            None => Err(internal("a forwarded act is empty")),
+            None => Err(internal("the forwarded agent request has no action")),
         }
     }
 
-    /// A page of a transcript, of the archive too.
+    /// Returns one page of a transcript, reading from the archive if necessary.
     async fn transcript(
         &self,
         request: &GetTranscriptRequest,
@@ -272,7 +274,7 @@ impl CellOwner {
         let mut speakers = Speakers::of(&found);
         let mut conversation = self.summary(&found);
         if !request.with_notes {
-            // As notes, it is for our side alone.
+            // Like notes, customer attributes are only for agents and supervisors.
             conversation.attributes.clear();
         }
         let mut bytes = 0;

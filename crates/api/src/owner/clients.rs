@@ -1,6 +1,6 @@
-//! Customers and agents of a cell for tests, as the door knows them.
-//! Promise: everything is asked through the door; no wait is longer than the patience.
-//! Not here: the cell (`one_node`), claims.
+//! Test customers and agents that call a cell through `LeaderClient`, as an edge would.
+//!
+//! Every wait is bounded by `TIMEOUT`. The cell itself is set up in `test_cell`.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ use tokio::time::timeout;
 
 use super::one_node::{CELL, Node};
 
-/// Longer than a customer who waits hears nothing of the line.
+/// The timeout for test waits. Longer than the interval between queue position updates.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A stream, and what its client sends on it.
+/// Both directions of an open test stream.
 pub(super) struct Joined {
     pub(super) up: mailbox::Sender<StreamUp>,
     pub(super) down: Pulled,
 }
 
-/// What a client gets: its connection reads the stream.
+/// The responses on a test stream, read ahead by a task that simulates the connection.
 pub(super) struct Pulled {
     read: mailbox::Receiver<StreamDown>,
     _connection: AbortOnDrop<()>,
@@ -43,7 +43,7 @@ impl Pulled {
 fn join(opened: Opened) -> Joined {
     let (up, ups) = mailbox::bounded("test.up", 1_024);
     let mut downs = opened.join(Box::pin(ups));
-    // What a connection takes ahead of its reader.
+    // Simulates the connection's read-ahead buffer.
     let (give, read) = mailbox::bounded("test.down", 64);
     let reading = async move {
         while let Some(message) = downs.next().await
@@ -95,7 +95,7 @@ pub(super) async fn sent(
 ) -> Result<SendResponse, ErrorReason> {
     match node.ask(Call::Send(a_send(id, request_id, text))).await {
         Ok(Answer::Send(sent)) => Ok(sent),
-        Ok(other) => panic!("another answer: {other:?}"),
+        Ok(other) => panic!("unexpected response: {other:?}"),
         Err(refusal) => Err(refusal.reason()),
     }
 }
@@ -131,7 +131,7 @@ fn content(message: StreamDown) -> forward_down::Response {
 pub(super) async fn told(stream: &mut Joined) -> Told {
     let message = timeout(PATIENCE, stream.down.recv())
         .await
-        .expect("in time")
+        .expect("no timeout")
         .expect("not closed");
     match content(message) {
         forward_down::Response::Attach(response) => response.response.expect("a response"),
@@ -139,7 +139,7 @@ pub(super) async fn told(stream: &mut Joined) -> Told {
     }
 }
 
-/// The next message of a kind; others are passed over.
+/// Waits for the next message that matches a pattern, skipping all others.
 macro_rules! until {
     ($next:expr, $pattern:pat $(if $guard:expr)?) => {
         while !matches!($next.await, $pattern $(if $guard)?) {}
@@ -161,7 +161,7 @@ pub(super) fn say(stream: &Joined, request_id: &str, text: &str) {
     let message = StreamUp::Message(Box::new(forward_up::Request::Attach(AttachRequest {
         request,
     })));
-    stream.up.try_send(message).expect("room");
+    stream.up.try_send(message).expect("has capacity");
 }
 
 pub(super) struct Seat {
@@ -195,7 +195,7 @@ impl Seat {
             })
             .await;
         let mut seat = Self {
-            stream: opened.map(join).expect("a desk"),
+            stream: opened.map(join).expect("the agent stream opens"),
             session: 0,
         };
         let Worked::Welcome(welcome) = seat.next().await else {
@@ -208,7 +208,7 @@ impl Seat {
     pub(super) async fn next(&mut self) -> Worked {
         let message = timeout(PATIENCE, self.stream.down.recv())
             .await
-            .expect("in time")
+            .expect("no timeout")
             .expect("not closed");
         match content(message) {
             forward_down::Response::Work(response) => response.response.expect("a response"),
@@ -216,7 +216,7 @@ impl Seat {
         }
     }
 
-    /// The next message if one comes in time.
+    /// Returns the next message, or `None` if none arrives within `wait`.
     pub(super) async fn next_within(&mut self, wait: Duration) -> Option<Worked> {
         timeout(wait, self.next()).await.ok()
     }
@@ -225,7 +225,7 @@ impl Seat {
         let message = StreamUp::Message(Box::new(forward_up::Request::Work(WorkRequest {
             request: Some(act),
         })));
-        self.stream.up.try_send(message).expect("room");
+        self.stream.up.try_send(message).expect("has capacity");
     }
 
     pub(super) fn accept(&self, request_id: &str, offer: &Offer) {
@@ -249,6 +249,6 @@ impl Seat {
 
     pub(super) async fn refused(&mut self) -> (ErrorReason, WorkRefused) {
         let refused = until!(self.next(), Worked::Refused(refused) => refused);
-        (refused.refusal.as_ref().expect("why").reason(), refused)
+        (refused.refusal.as_ref().expect("has error details").reason(), refused)
     }
 }

@@ -1,8 +1,11 @@
-//! A customer's stream at the leader.
-//! Promise: welcome, then every item after the cursor, then changes; an acknowledgement only after
-//! its message is committed; who waits is told of the line at most every five seconds.
-//! Not here: fanning items out (`conversation`), waiting and ending (`served`), the edge's own words
-//! (`edge::attach`).
+//! Serves a customer's conversation stream on the leader.
+//!
+//! The stream sends a welcome, every item after the client's cursor, and then live changes. A
+//! message is acknowledged only after it is committed. A waiting customer's queue position is
+//! refreshed at most every five seconds.
+//!
+//! `actors` fans out the items, `stream_driver` runs and ends the stream, and
+//! `edge::customer_stream` adds the edge's own messages.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -33,10 +36,10 @@ use crate::errors::{
     slow_consumer,
 };
 
-/// Between two looks at the line in which the customer waits.
+/// Interval between checks of a waiting customer's queue position.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Opens the stream: attached when this returns.
+/// Opens a customer stream. It is subscribed to the conversation when this returns.
 pub(super) async fn open(
     owner: &CellOwner,
     begin: &AttachBegin,
@@ -48,7 +51,7 @@ pub(super) async fn open(
         .attach(id, Sequence(begin.cursor), begin.observe, edge)
         .await;
     let mut attachment = attached.map_err(|error| act_error(&error))?;
-    // Until a client has joined it, it is lost on our way.
+    // Until the client is connected to the stream, a disconnect counts as a server fault.
     attachment.blame(true);
     let here = owner
         .handle
@@ -85,20 +88,21 @@ struct CustomerStream {
     observe: bool,
     owner: CellOwner,
     speakers: Speakers,
-    /// What the transcript had when the stream began.
+    /// The items that were already in the transcript when the stream opened and are still to be
+    /// sent.
     backlog: std::vec::IntoIter<Arc<Item>>,
     attachment: Attachment,
-    /// The last word of the line.
+    /// The queue position and wait estimate that were last sent.
     said: Said,
-    /// Due while the customer waits.
+    /// The timer for the next queue position check. Set only while the customer is waiting.
     look: Option<Timer>,
 }
 
-/// What a customer's stream wakes for.
+/// An event that wakes a customer stream.
 enum Event {
-    /// Of the conversation.
+    /// An event from the conversation.
     Attached(AttachEvent),
-    /// To look at the line.
+    /// The queue position is due to be checked.
     Look,
 }
 
@@ -138,13 +142,15 @@ impl Side for CustomerStream {
         let message = match event {
             AttachEvent::Item(item) => self.item(&item),
             AttachEvent::Marker { from, typing, read } => self.marker(&from, typing, read),
-            // Anything that follows an interruption says that it is over; the summary says it at once.
+            // Any message after an interruption signals that it is over, so send a summary
+            // immediately.
             AttachEvent::Changed | AttachEvent::Resumed => match self.summary() {
                 Some(summary) => told(Response::Summary(summary)),
                 None => return Ok(()),
             },
             AttachEvent::Interrupted { since_ms } => {
-                // A word of the line would say that it is over.
+                // Stop position updates, because any message would signal that the interruption is
+                // over.
                 self.look = None;
                 told(Response::Interrupted(Interrupted { since_ms }))
             }
@@ -160,14 +166,15 @@ impl Side for CustomerStream {
         match message.request {
             Some(Request::Send(send)) if !self.observe => self.send(send, acts, out),
             Some(Request::Mark(mark)) if !self.observe => {
-                // Not serving any more shows on the stream by itself; a marker is worth nothing late.
+                // Ignore errors. The stream reports a lost leadership separately, and a late
+                // indicator is useless.
                 let read = Sequence(mark.read_sequence);
                 let _ = self
                     .owner
                     .handle
                     .mark(self.id, MarkFrom::Customer, mark.typing, read);
             }
-            // The edge passes nothing else.
+            // The edge forwards no other requests.
             _ => {}
         }
     }
@@ -177,7 +184,7 @@ impl Side for CustomerStream {
             Ok(Done::Sent(sent)) => told(Response::Sent(self.owner.stored(request_id, sent))),
             Ok(_) => refused(
                 request_id,
-                internal("a message was answered as another command"),
+                internal("sending a message produced an unexpected result type"),
             ),
             Err(failed) => refused(request_id, failed.refusal()),
         });
@@ -229,7 +236,7 @@ impl CustomerStream {
             let found = found.or(self.attachment.left.as_ref())?;
             let mut summary = convert::conversation_summary(state, found);
             if !self.observe {
-                // What the company says of customers is for its own people.
+                // Customer attributes are internal and are not shown to the customer.
                 summary.attributes.clear();
             }
             let wait_estimate = match summary.position {
@@ -253,7 +260,7 @@ impl CustomerStream {
         Some(summary)
     }
 
-    /// Whether the customer should hear of the line again.
+    /// Returns true if the queue position or wait estimate has changed enough to send an update.
     fn is_stale(&self) -> bool {
         let view = self.owner.handle.view();
         let now = view.with(|cell, _| {
@@ -291,20 +298,21 @@ fn told(response: Response) -> StreamDown {
     })))
 }
 
-/// The name that people read for an agent, by the local replica.
+/// Looks up an agent's display name in the local replica.
 pub(super) fn display_name(handle: &CellHandle, agent: &AgentId) -> String {
     handle
         .view()
         .with(|cell, _| convert::agent_display_name(cell.state(), agent))
 }
 
-/// Why the leader ended a stream, as the edge passes it on.
+/// Converts the reason why the leader ended a stream into the refusal that the edge receives.
 pub(super) fn ended(why: EndReason) -> Refusal {
     match why {
         EndReason::NotLeader => not_leader(None),
         EndReason::QuorumLost => quorum_lost(),
         EndReason::SlowConsumer => slow_consumer(),
-        // What was under way may have been done; the same ids are asked again.
+        // Pending requests may have been applied, so the client retries them with the same request
+        // IDs.
         EndReason::Failed => outcome_unknown(),
     }
 }

@@ -1,7 +1,9 @@
-//! Where a new conversation goes by the company's own service.
-//! Promise: asked only for what begins, and no longer than its deadline; an answer that the floor plan does not know is
-//! not used.
-//! Not here: the call (`node`), what wins over what (`domain`).
+//! Calls the optional routing hook, an external service that chooses the queue and priority of a
+//! new conversation.
+//!
+//! The hook is called only for new conversations and is bounded by its deadline. A response that
+//! names an unknown queue is ignored. The `server` crate implements the call, and the ACD decides
+//! which routing input takes precedence.
 
 use domain::cell::command::{Decided, Open};
 use domain::cell::state::State;
@@ -12,7 +14,8 @@ use pb::hook::v1::{self as hook, Attribute, DecideRequest, DecideResponse};
 use super::CellOwner;
 
 impl CellOwner {
-    /// What the service says of a conversation that is about to begin, if there is one and it answers in time.
+    /// Returns the routing hook's decision for a new conversation. Returns `None` if no hook is
+    /// configured, it times out, or its response is invalid.
     pub(super) async fn decided(&self, open: &Open) -> Option<Box<Decided>> {
         let service = self.hook.as_ref()?;
         let view = self.handle.view();
@@ -28,13 +31,16 @@ impl CellOwner {
     }
 }
 
-/// `None` for who is in already, and for an account that the plan lacks. Of the customer it hears what the plan knows.
+/// Builds the hook request, including only the customer attributes that the routing configuration
+/// declares. Returns `None` if the customer already has an open conversation or the channel account
+/// is unknown.
 fn question(state: &State, open: &Open) -> Option<DecideRequest> {
     let known = state.customer(&open.account, &open.customer);
     let is_in = known.and_then(|known| known.open);
     let is_in = is_in.and_then(|id| state.conversation(id));
     let last = match is_in {
-        // Who came without a word is asked about once more, with the first ones.
+        // A conversation that was opened without a message is sent to the hook again when its first
+        // message arrives.
         Some(found) if found.first_words().is_some() => found.previous,
         Some(_) => return None,
         None => known.and_then(|known| known.last).or(open.previous),
@@ -48,7 +54,7 @@ fn question(state: &State, open: &Open) -> Option<DecideRequest> {
         name: said.name.to_string(),
         value: said.value.to_string(),
     });
-    // What is sealed is for its readers alone.
+    // Encrypted text is not sent to the hook.
     let body = open.body.as_ref().filter(|body| body.key_id == 0);
     let text = body.and_then(|body| std::str::from_utf8(&body.bytes).ok());
     Some(DecideRequest {
@@ -76,7 +82,7 @@ fn read(state: &State, answer: DecideResponse) -> Result<Decided, String> {
                 plan.is_some_and(|plan| plan.queues.contains_key(queue))
             };
             let queue = queue.filter(is_known);
-            Some(queue.ok_or_else(|| format!("the floor plan has no queue {named:?}"))?)
+            Some(queue.ok_or_else(|| format!("queue {named:?} is not in the routing configuration"))?)
         }
     };
     let urgency = match answer.urgency() {

@@ -1,7 +1,10 @@
-//! An agent's stream at the leader.
-//! Promise: welcome, what the agent holds, open offers, ready, then changes; every act is answered.
-//! Not here: what an event means for the agent (`desk_step`), waiting and ending (`served`), the edge's own
-//! words (`edge::work`).
+//! Serves an agent's session stream and unary actions on the leader.
+//!
+//! The stream sends a welcome, the agent's assigned conversations, open offers, `Ready`, and then
+//! live changes. Every action that has a request ID gets a response.
+//!
+//! `session_view` turns events into messages, `stream_driver` runs and ends the stream, and
+//! `edge::agent_stream` adds the edge's own messages.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
@@ -33,12 +36,13 @@ use crate::convert::{self, Moment, Whose};
 use crate::edge::refused as edge_refused;
 use crate::errors::{act_error, domain as refused_by_domain, internal};
 
-/// Events that are looked at under one look at the state.
+/// Maximum number of events processed during one read of the state.
 const EVENTS_PER_LOOK: usize = 64;
-/// Bytes said after which a look ends: one conversation of 1 MiB more may be said.
+/// Number of output bytes after which a batch of events ends. The last event may add one more
+/// conversation of up to 1 MiB.
 const LOOK_BYTES_MAX: usize = 256 * 1024;
 
-/// Logs an agent's device in.
+/// Logs in an agent's device.
 pub(super) async fn log_in(
     owner: &CellOwner,
     hello: &LogInRequest,
@@ -53,7 +57,7 @@ pub(super) async fn log_in(
         .await
         .map_err(|error| act_error(&error))?;
     let Done::LoggedIn(LoggedIn { session, resumed }) = done else {
-        return Err(internal("a login was answered as another command"));
+        return Err(internal("logging in produced an unexpected result type"));
     };
     let (summary, heartbeat_ms) = owner.handle.view().with(|cell, _| {
         let state = cell.state();
@@ -69,7 +73,7 @@ pub(super) async fn log_in(
     })
 }
 
-/// Opens the stream: logged in when this returns.
+/// Opens an agent stream. The agent is logged in when this returns.
 pub(super) async fn open(
     owner: &CellOwner,
     hello: &LogInRequest,
@@ -103,8 +107,8 @@ pub(super) async fn open(
     }))
 }
 
-/// Opens what an agent who is logged in at another cell has to do in this one. It begins without a welcome; where
-/// nothing is there and nothing is expected it ends at once.
+/// Opens a stream of this cell's work for a remote agent, who is logged in to another cell. The
+/// stream has no welcome message. It ends immediately if there is no work and none is expected.
 pub(super) fn open_guest(
     owner: &CellOwner,
     asked: &GuestRequest,
@@ -137,14 +141,16 @@ struct DeskStream {
     edge: NodeId,
     step: DeskStep,
     owner: CellOwner,
-    /// What is left to show of what the agent held and was offered when the stream began.
+    /// The parts of the initial snapshot (assigned conversations and offers) that are still to be
+    /// sent.
     snapshot: VecDeque<(Part, ConversationId)>,
-    /// All of that is shown.
+    /// True once the whole snapshot and `Ready` have been sent.
     ready: bool,
     desk: Desk,
-    /// The agent logs out, or has, on this stream: the end of the session is no news.
+    /// True if the agent requested a logout on this stream, so the end of the session is not an
+    /// error.
     leaving: bool,
-    /// The session has ended: what comes now is for a later one.
+    /// True once the session has ended. Further events belong to a later session and are ignored.
     is_over: bool,
 }
 
@@ -152,8 +158,8 @@ impl Side for DeskStream {
     type About = Request;
     type Event = DeskEvent;
 
-    /// One conversation at a time, as the reader reads: each is up to 1 MiB. What happens meanwhile
-    /// comes as an event behind it, and nothing is said twice.
+    /// Sends the snapshot one conversation at a time, at the reader's pace, because each can be up
+    /// to 1 MiB. Concurrent changes follow as events, without duplicates.
     fn backlog(&mut self, out: &mut Out) -> bool {
         if let Some((part, id)) = self.snapshot.pop_front() {
             let mut said = Said::new();
@@ -177,7 +183,7 @@ impl Side for DeskStream {
         self.desk.events.poll_next_unpin(context)
     }
 
-    /// Says what an event and those that wait behind it mean.
+    /// Converts an event, and a batch of those queued behind it, into responses.
     fn event(&mut self, first: DeskEvent, out: &mut Out) -> Result<(), Refusal> {
         if self.is_over {
             return Ok(());
@@ -250,7 +256,8 @@ impl Side for DeskStream {
 
     fn answered(&mut self, (request, outcome): Answered<Request>, out: &mut Out) {
         match outcome {
-            // Nobody waits for it: the offer may have ended on its way, which the stream says anyway.
+            // The client expects no response to an offer acknowledgment. If the offer ended in the
+            // meantime, the stream reports that separately.
             _ if matches!(request, Request::OfferShown(_)) => {}
             Ok(done) => out.push_back(told(Response::Done(work_done(&request, done)))),
             Err(failed) => {
@@ -260,7 +267,7 @@ impl Side for DeskStream {
         }
     }
 
-    /// The agent's lease, not the stream, says whether the agent is there: no fault is told.
+    /// Does nothing, because an agent's presence is determined by the lease and not by the stream.
     fn blame(&mut self, _our_fault: bool) {}
 
     fn why(&self) -> Refusal {
@@ -273,7 +280,8 @@ impl Side for DeskStream {
 }
 
 impl DeskStream {
-    /// The stream of an agent whose desk is open: nothing falls between the desk and the snapshot.
+    /// Creates the stream from an existing subscription. Subscribing before taking the snapshot
+    /// ensures that no event is missed.
     fn new(owner: &CellOwner, (whose, edge): (Whose, NodeId), step: DeskStep, desk: Desk) -> Self {
         let view = owner.handle.view();
         let ids = view.with(|cell, _| step.concerned(cell.state()));
@@ -309,7 +317,7 @@ impl DeskStream {
         let command = convert::act(&request, &self.whose, present);
         match command.and_then(|command| open_for(owner, &request, command)) {
             Ok(Some(mut command)) => {
-                // The end of the session may be heard before the answer to the act.
+                // The event that ends the session may arrive before the result of the logout.
                 self.leaving |= ends_session(&request);
                 if owner.answers_elsewhere(&mut command).is_some() {
                     let owner = owner.clone();
@@ -325,7 +333,7 @@ impl DeskStream {
     }
 }
 
-/// The command of a request, unless it passes work on to a queue that is closed.
+/// Returns the command unchanged, or a refusal if it transfers a conversation to a closed queue.
 fn open_for(
     owner: &CellOwner,
     request: &Request,
@@ -337,7 +345,7 @@ fn open_for(
     Ok(command)
 }
 
-/// Whether an agent leaves with all devices.
+/// Returns true if the request logs the agent out on all devices.
 fn ends_session(request: &Request) -> bool {
     matches!(request, Request::LogOut(leave) if leave.device_id.is_empty())
 }
@@ -347,7 +355,7 @@ fn refused(request: &Request, refusal: Refusal) -> StreamDown {
     StreamDown::Message(Box::new(forward_down::Response::Work(refused)))
 }
 
-/// What one event means.
+/// Converts one event into responses for the agent.
 fn look(
     step: &mut DeskStep,
     state: &domain::cell::State,
@@ -371,13 +379,13 @@ fn look(
         DeskEvent::Interrupted { since_ms } => said.push(Response::Interrupted(Interrupted {
             since_ms: *since_ms,
         })),
-        // Anything that follows an interruption says that it is over; this says it at once.
+        // Any message after an interruption signals that it is over, so send one immediately.
         DeskEvent::Resumed => step.goes_on(state, said),
     }
     Ok(())
 }
 
-/// The cell for whose work units of the agent were taken.
+/// If the event reserves the agent's capacity for another cell's conversation, returns that cell.
 fn slot_taken(event: &DeskEvent) -> Option<CellId> {
     match event {
         DeskEvent::Event(event) => match &**event {
@@ -392,13 +400,13 @@ fn slot_taken(event: &DeskEvent) -> Option<CellId> {
     }
 }
 
-/// Tells the edge to join what another cell has for the agent.
+/// Builds the message that instructs the edge to open a stream to `cell` for this agent.
 fn elsewhere(cell: CellId) -> StreamDown {
     let cell = WorkElsewhere { cell: cell.0 };
     StreamDown::Message(Box::new(forward_down::Response::Elsewhere(cell)))
 }
 
-/// What the agent has chosen at present.
+/// Returns the agent's current status, or `Ready` if the agent is unknown.
 pub(super) fn present_intent(handle: &CellHandle, agent: &AgentId) -> Intent {
     let intent = handle
         .view()
@@ -406,7 +414,7 @@ pub(super) fn present_intent(handle: &CellHandle, agent: &AgentId) -> Intent {
     intent.unwrap_or(Intent::Ready)
 }
 
-/// The answer to an act.
+/// Builds the response to a successful action.
 pub(super) fn work_done(request: &Request, done: Done) -> WorkDone {
     let said = check::described(request);
     let answer = WorkDone {
@@ -433,7 +441,8 @@ pub(super) fn work_done(request: &Request, done: Done) -> WorkDone {
     }
 }
 
-/// An act outside a stream; heartbeats and markers have no entry.
+/// Handles an agent action sent as a unary call. Heartbeats and indicators do not produce a log
+/// entry.
 pub(super) async fn unary(
     owner: &CellOwner,
     request: Request,
@@ -479,7 +488,7 @@ pub(super) async fn unary(
     };
     let command = convert::act(&request, &whose, || present_intent(handle, &agent))?;
     let Some(command) = open_for(owner, &request, command)? else {
-        return Err(internal("an act without an entry was not answered"));
+        return Err(internal("an action that needs no log entry was not handled"));
     };
     let done = owner.act(command).await?;
     Ok(work_done(&request, done))

@@ -1,6 +1,8 @@
-//! What an agent's stream says: from the state and the machine's events.
-//! Promise: a snapshot, then changes; no item, note or offer twice; what is gone is said once.
-//! Not here: awaiting (`desk`), numbering (`edge::work`).
+//! Derives the messages of an agent stream from the ACD state and its events.
+//!
+//! The stream is a snapshot followed by changes. No item, note or offer is sent twice, and each
+//! removal is reported once. This module is synchronous: `agent_session` does the waiting and
+//! `edge::agent_stream` numbers the messages.
 
 use std::collections::BTreeMap;
 
@@ -20,47 +22,48 @@ use pb::api::v1::{
 
 use crate::convert::{self, Moment, Speakers};
 
-/// What the stream has shown so far.
+/// Tracks what an agent stream has sent so far.
 pub(crate) struct DeskStep {
     agent: AgentId,
-    /// The login that the stream is of; `None` for one at another cell, whose record of the agent counts.
+    /// The stream's session. `None` for a remote agent, whose home cell is authoritative for the
+    /// session.
     session: Option<Session>,
     held: BTreeMap<ConversationId, Shown>,
     offers: BTreeMap<OfferId, ConversationId>,
-    /// The agent as the stream showed it last.
+    /// The agent summary that was last sent.
     own: Option<AgentSummary>,
 }
 
-/// How much of a conversation was shown.
+/// How much of a conversation has been sent.
 struct Shown {
     items: u64,
     notes: u64,
-    /// When it was shown first.
+    /// When the conversation was first sent.
     since: CellTime,
     speakers: Speakers,
 }
 
-/// A part of the snapshot.
+/// A section of the initial snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// What the agent holds.
+    /// The conversations assigned to the agent.
     Held,
-    /// What the agent is offered.
+    /// The open offers to the agent.
     Offered,
 }
 
-/// The session of this stream is no longer the agent's.
+/// The error returned when the stream's session is no longer the agent's current session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SessionOver {
-    /// The session in force, 0 for none.
+    /// The agent's current session, or 0 if there is none.
     pub current: Session,
 }
 
-/// What is to be said.
+/// The responses to send, in order.
 pub(crate) type Said = Vec<Response>;
 
 impl DeskStep {
-    /// A stream whose welcome showed the agent as `own`.
+    /// Creates the view for a stream whose welcome message contained the agent summary `own`.
     pub(crate) fn new(agent: AgentId, session: Session, own: Option<&AgentSummary>) -> Self {
         Self {
             session: Some(session),
@@ -69,7 +72,7 @@ impl DeskStep {
         }
     }
 
-    /// What an agent of another cell has to do in this one.
+    /// Creates the view for a remote agent, who is logged in to another cell.
     pub(crate) fn of_guest(agent: AgentId) -> Self {
         Self {
             agent,
@@ -80,7 +83,8 @@ impl DeskStep {
         }
     }
 
-    /// What says that an interruption is over: the agent's own state, else that of each conversation.
+    /// Emits messages to signal that an interruption is over: the agent's summary or, for a remote
+    /// agent, a summary of each conversation.
     pub(crate) fn goes_on(&mut self, state: &State, said: &mut Said) {
         if self.session.is_some() {
             return said.extend(self.own_state(state));
@@ -92,14 +96,14 @@ impl DeskStep {
         }
     }
 
-    /// The agent's own state, said whether it changed or not.
+    /// Returns the agent's summary, whether or not it has changed.
     fn own_state(&mut self, state: &State) -> Option<Response> {
         let summary = convert::agent_summary(Moment::of_entry(state), &self.agent)?;
         self.own = Some(lasting(&summary));
         Some(Response::Agent(summary))
     }
 
-    /// The agent's own state if it differs from what was said last.
+    /// Returns the agent's summary if it differs from the one last sent.
     fn own_change(&mut self, state: &State) -> Option<Response> {
         let summary = convert::agent_summary(Moment::of_entry(state), &self.agent)?;
         if self.own.as_ref() == Some(&lasting(&summary)) {
@@ -108,12 +112,12 @@ impl DeskStep {
         self.own_state(state)
     }
 
-    /// Whether the stream shows this conversation as the agent's.
+    /// Returns true if the stream has sent this conversation as assigned to the agent.
     pub(crate) fn holds(&self, id: ConversationId) -> bool {
         self.held.contains_key(&id)
     }
 
-    /// Everything that the agent holds or is offered.
+    /// Returns the conversations that are assigned or offered to the agent.
     pub(crate) fn concerned(&self, state: &State) -> Vec<ConversationId> {
         state
             .agent_view(&self.agent)
@@ -121,7 +125,8 @@ impl DeskStep {
             .unwrap_or_default()
     }
 
-    /// A part of the snapshot: the conversation if the agent holds it, or its offer to the agent.
+    /// Emits one snapshot entry: the conversation if it is assigned to the agent, or its offer to
+    /// the agent.
     pub(crate) fn show(&mut self, state: &State, id: ConversationId, part: Part, said: &mut Said) {
         let Some(conversation) = state.conversation(id) else {
             return;
@@ -135,7 +140,7 @@ impl DeskStep {
         }
     }
 
-    /// What an event means for the agent.
+    /// Converts an ACD event into responses. Fails if the stream's session has ended.
     pub(crate) fn event(
         &mut self,
         state: &State,
@@ -159,14 +164,15 @@ impl DeskStep {
                 self.offer_ended(*offer, *conversation, *outcome, said);
             }
             Event::AgentChanged { agent } if agent.name == self.agent && self.session.is_some() => {
-                // The event may be older than this login: the state says which session is in force.
+                // The event may predate this login, so read the current session from the state.
                 let current = state.agent(&self.agent).and_then(|found| found.session);
                 if current != self.session {
                     return Err(SessionOver {
                         current: current.unwrap_or_default(),
                     });
                 }
-                // The end of wrap-up tells nobody but the agent: look at everything that was held.
+                // The end of wrap-up produces only an agent event, so recheck every assigned
+                // conversation.
                 let held: Vec<_> = self.held.keys().copied().collect();
                 for id in held {
                     self.let_go_if_gone(state, id, said);
@@ -200,7 +206,8 @@ impl DeskStep {
         Ok(())
     }
 
-    /// Somebody types or has read in a conversation of the agent.
+    /// Converts a typing or read indicator. Returns `None` if the conversation is not assigned to
+    /// the agent.
     pub(crate) fn marker(
         &mut self,
         state: &State,
@@ -223,7 +230,8 @@ impl DeskStep {
         }))
     }
 
-    /// A conversation of the agent, or one that may have become or ceased to be so.
+    /// Emits updates for a changed conversation, which may have just been assigned to or removed
+    /// from the agent.
     fn changed(&mut self, state: &State, id: ConversationId, said: &mut Said) {
         self.let_go_if_gone(state, id, said);
         let Some(conversation) = state.conversation(id) else {
@@ -273,7 +281,7 @@ impl DeskStep {
         self.held.insert(conversation.id, shown);
     }
 
-    /// Items and notes that were not shown yet.
+    /// Emits the items and notes that have not been sent yet.
     fn news(&mut self, state: &State, id: ConversationId, said: &mut Said) {
         let (Some(shown), Some(conversation)) = (self.held.get_mut(&id), state.conversation(id))
         else {
@@ -308,14 +316,15 @@ impl DeskStep {
         if conversation.is_some_and(|found| found.phase.owner() == Some(&self.agent)) {
             return;
         }
-        // What was said up to the end is still the agent's to read; what follows a transfer is not.
+        // The agent may read a closed conversation to its end, but not what is written after a
+        // transfer.
         if conversation.is_some_and(|found| found.phase.is_over()) {
             self.news(state, id, said);
         }
         let shown = self.held.remove(&id);
         let reason = match (conversation, shown) {
             (Some(found), Some(shown)) => gone_words(found, shown.since),
-            _ => "left the cell".to_owned(),
+            _ => "no longer in this cell".to_owned(),
         };
         said.push(Response::Gone(ConversationGone {
             conversation_id: id.to_string(),
@@ -352,7 +361,7 @@ impl DeskStep {
         outcome: OfferOutcome,
         said: &mut Said,
     ) {
-        // An offer that was made and ended between two looks was never shown.
+        // An offer that was created and ended between two reads of the state was never sent.
         if self.offers.remove(&offer).is_none() {
             return;
         }
@@ -371,7 +380,7 @@ impl DeskStep {
     }
 }
 
-/// What of an agent's state changes by acts alone, not by the passing of time.
+/// Returns the summary without its time-dependent fields, for detecting changes.
 fn lasting(summary: &AgentSummary) -> AgentSummary {
     AgentSummary {
         idle_ms: 0,
@@ -379,7 +388,8 @@ fn lasting(summary: &AgentSummary) -> AgentSummary {
     }
 }
 
-/// Where it went; of what a supervisor has taken since it was shown, who and why too.
+/// Describes why a conversation left the agent. If a supervisor moved it after `since`, includes
+/// the supervisor's name and reason.
 fn gone_words(found: &Conversation, since: CellTime) -> String {
     let orders = found.receipts.iter().rev();
     let orders = orders.filter(|receipt| receipt.at >= since);
@@ -405,7 +415,7 @@ fn gone_words(found: &Conversation, since: CellTime) -> String {
     }
 }
 
-/// Where a conversation is, and to which queue it was passed on, if it was.
+/// Describes where a conversation is now, including the target queue if it was transferred.
 fn gone_word(phase: &Phase, to: Option<&QueueId>) -> String {
     let word = match (phase, to) {
         (
@@ -414,12 +424,12 @@ fn gone_word(phase: &Phase, to: Option<&QueueId>) -> String {
                 ..
             }),
             _,
-        ) => "continued under another id",
+        ) => "continued under a new conversation ID",
         (Phase::Closed(_), _) => "closed",
-        (_, Some(queue)) => return format!("passed on to queue {queue}"),
-        (Phase::Queued(_) | Phase::Bot, _) => "back in a line",
+        (_, Some(queue)) => return format!("transferred to queue {queue}"),
+        (Phase::Queued(_) | Phase::Bot, _) => "requeued",
         (Phase::Offered(_) | Phase::Active(_) | Phase::OnHold(_) | Phase::WrapUp(_), _) => {
-            "with another agent"
+            "assigned to another agent"
         }
     };
     word.to_owned()

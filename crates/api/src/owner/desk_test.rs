@@ -1,4 +1,4 @@
-//! Claims about agents' streams at the owner of a cell, through the door.
+//! Tests for agent streams on the leader of a cell.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::clients::*;
 use super::one_node::Node;
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_takes_an_offer_answers_and_closes() {
+async fn agent_accepts_offer_replies_and_closes() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     assert!(matches!(ana.next().await, Worked::Ready(_)));
@@ -69,7 +69,7 @@ async fn an_agent_takes_an_offer_answers_and_closes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_or_foreign_act_is_refused_with_who_was_first_and_its_text_comes_back() {
+async fn stale_actions_are_refused_and_return_the_draft() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
@@ -81,7 +81,7 @@ async fn a_late_or_foreign_act_is_refused_with_who_was_first_and_its_text_comes_
     let (reason, refused) = ana.refused().await;
     assert_eq!(reason, ErrorReason::OfferEnded);
     assert_eq!(
-        refused.refusal.expect("why").metadata["outcome"],
+        refused.refusal.expect("has error details").metadata["outcome"],
         "accepted"
     );
     ana.reply("m1", &id, owner_epoch - 1, "too late");
@@ -106,7 +106,7 @@ async fn a_late_or_foreign_act_is_refused_with_who_was_first_and_its_text_comes_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_desk_that_comes_back_gets_what_it_holds_before_ready() {
+async fn reconnect_sends_assigned_conversations_before_ready() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
@@ -117,7 +117,7 @@ async fn a_desk_that_comes_back_gets_what_it_holds_before_ready() {
     opened(&node, "o2", "wu", "me too").await;
     let mut again = Seat::take(&node, "ana", "d1").await;
     let Worked::Conversation(held) = again.next().await else {
-        panic!("not what is held")
+        panic!("expected the assigned conversation")
     };
     assert_eq!(held.conversation.expect("a summary").conversation_id, id);
     assert!(matches!(again.next().await, Worked::Offer(_)));
@@ -125,7 +125,7 @@ async fn a_desk_that_comes_back_gets_what_it_holds_before_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_has_ended_ends_its_stream() {
+async fn logout_ends_the_sessions_stream() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let log_out = LogOutRequest {
@@ -143,7 +143,7 @@ async fn a_session_that_has_ended_ends_its_stream() {
     let refusal = loop {
         match timeout(PATIENCE, ana.stream.down.recv())
             .await
-            .expect("in time")
+            .expect("no timeout")
             .expect("a reason")
         {
             StreamDown::Failed(refusal) => break refusal,
@@ -154,7 +154,7 @@ async fn a_session_that_has_ended_ends_its_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queues_agents_and_receipts_can_be_read() {
+async fn queues_agents_and_routing_decisions_can_be_read() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
@@ -194,7 +194,8 @@ async fn queues_agents_and_receipts_can_be_read() {
     );
 }
 
-/// A desk with a conversation that `agent` holds, and the epoch in which the agent speaks.
+/// Logs in `agent` and accepts a new conversation. Returns the agent, the conversation ID and the
+/// owner epoch.
 async fn holding(node: &Node, agent: &str) -> (Seat, String, u64) {
     let mut seat = Seat::take(node, agent, &format!("device-{agent}")).await;
     let opened = opened(node, &format!("o-{agent}"), &format!("li-{agent}"), "hello").await;
@@ -222,7 +223,7 @@ fn wrap_up_on_request(plan: &mut FloorPlan) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrap_up_on_request_is_given_when_the_agent_asks_for_it_and_not_otherwise() {
+async fn optional_wrap_up_starts_only_when_requested() {
     let node = Node::start_with(wrap_up_on_request).await;
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     ana.act(close("c1", &id, owner_epoch, true));
@@ -235,7 +236,7 @@ async fn wrap_up_on_request_is_given_when_the_agent_asks_for_it_and_not_otherwis
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_unary_close_asks_for_wrap_up_too() {
+async fn unary_close_can_request_wrap_up() {
     let node = Node::start_with(wrap_up_on_request).await;
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     let Act::Close(mut asked) = close("c1", &id, owner_epoch, true) else {
@@ -248,7 +249,7 @@ async fn a_unary_close_asks_for_wrap_up_too() {
     until!(ana.next(), Worked::Summary(summary) if summary.state() == ConversationState::WrapUp);
 }
 
-/// What the agent and the next status are, as the desk is told.
+/// Sets or clears the next status and returns the next agent summary on the stream.
 async fn chosen(ana: &mut Seat, intent: Option<Intent>, request_id: &str) -> AgentSummary {
     ana.act(Act::SetNextStatus(SetNextStatusRequest {
         request_id: request_id.into(),
@@ -259,7 +260,7 @@ async fn chosen(ana: &mut Seat, intent: Option<Intent>, request_id: &str) -> Age
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_next_status_that_is_taken_back_leaves_the_present_choice_as_it_is() {
+async fn clearing_next_status_keeps_current_status() {
     let node = Node::start().await;
     let (mut ana, ..) = holding(&node, "ana").await;
     let lunch = Intent {
@@ -267,13 +268,13 @@ async fn a_next_status_that_is_taken_back_leaves_the_present_choice_as_it_is() {
         reason: "lunch".into(),
     };
     let later = until_known(&mut ana, &lunch).await;
-    assert!(later.intent.expect("a choice").ready);
+    assert!(later.intent.expect("a status").ready);
     let back = chosen(&mut ana, None, "n2").await;
     assert_eq!(back.next_status, None);
-    assert!(back.intent.expect("a choice").ready);
+    assert!(back.intent.expect("a status").ready);
 }
 
-/// Chooses a next status and waits until the desk shows it.
+/// Sets a next status and waits until the stream reports it.
 async fn until_known(ana: &mut Seat, next: &Intent) -> AgentSummary {
     let mut shown = chosen(ana, Some(next.clone()), "n1").await;
     while shown.next_status.as_ref() != Some(next) {
@@ -283,11 +284,11 @@ async fn until_known(ana: &mut Seat, next: &Intent) -> AgentSummary {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_desk_is_warned_of_a_first_reply_that_is_missing() {
+async fn agent_is_warned_about_missing_first_response() {
     let node = Node::start().await;
     let (mut ana, id, _) = holding(&node, "ana").await;
     let warned = loop {
-        // The client is alive all the time: it is the reply that is missing.
+        // Keep the lease alive, so that only the reply is missing.
         ana.act(Act::Heartbeat(HeartbeatRequest::default()));
         tokio::time::advance(Duration::from_secs(1)).await;
         match ana.next_within(Duration::from_millis(100)).await {
@@ -303,7 +304,7 @@ async fn a_desk_is_warned_of_a_first_reply_that_is_missing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_anothers_and_what_nobody_may_do_have_their_own_reasons() {
+async fn not_owner_and_not_allowed_are_distinct_reasons() {
     let node = Node::start().await;
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     let bo = Seat::take(&node, "bo", "device-bo").await;
@@ -316,7 +317,7 @@ async fn what_is_anothers_and_what_nobody_may_do_have_their_own_reasons() {
     });
     let request = Some(hold);
     let refused = node.ask(Call::Work(WorkRequest { request })).await;
-    let refused = refused.expect_err("it is ana's");
+    let refused = refused.expect_err("the conversation is assigned to ana");
     assert_eq!(refused.reason(), ErrorReason::NotOwner);
     assert_eq!(refused.metadata["owner"], "ana");
     assert!(refused.message.contains("transfer"), "{}", refused.message);
@@ -331,13 +332,13 @@ async fn what_is_anothers_and_what_nobody_may_do_have_their_own_reasons() {
         })
     };
     node.ask(rate("s1")).await.expect("the first rating");
-    let refused = node.ask(rate("s2")).await.expect_err("only once");
+    let refused = node.ask(rate("s2")).await.expect_err("a second rating is refused");
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     assert_eq!(refused.metadata["act"], "rate twice");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agents_state_is_told_when_it_has_changed_and_not_otherwise() {
+async fn agent_summary_is_sent_only_on_change() {
     let node = Node::start().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     assert!(matches!(ana.next().await, Worked::Ready(_)));
@@ -351,25 +352,25 @@ async fn an_agents_state_is_told_when_it_has_changed_and_not_otherwise() {
             ..Default::default()
         })
     };
-    // Ready as before, then something that changes: only that is told.
+    // The first action leaves the status unchanged, so only the second is reported.
     ana.act(ready("i1", ""));
     ana.act(ready("i2", "lunch"));
     let agent = until!(ana.next(), Worked::Agent(agent) => agent);
-    assert_eq!(agent.intent.expect("a choice").reason, "lunch");
+    assert_eq!(agent.intent.expect("a status").reason, "lunch");
     let again = Seat::take(&node, "ana", "d2").await;
     assert_eq!(
         again.session, ana.session,
-        "a device that joins ends nothing"
+        "a second device joins the same session"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_desk_that_stops_is_answered_and_its_stream_ends_with_a_word() {
+async fn half_closed_agent_stream_gets_responses_then_ends_cleanly() {
     let node = Node::start().await;
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     ana.reply("m1", &id, owner_epoch, "last words");
     let stop = StreamUp::Stop { our_fault: false };
-    ana.stream.up.try_send(stop).expect("room");
+    ana.stream.up.try_send(stop).expect("has capacity");
     until!(ana.next(), Worked::Done(done) if done.request_id == "m1");
     until!(ana.next(), Worked::Ended(ended) if ended.reason() == ErrorReason::Unspecified);
     assert!(ana.stream.down.recv().await.is_none());

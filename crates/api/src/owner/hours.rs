@@ -1,6 +1,8 @@
-//! Opening hours: whether a queue is open by the clock of most nodes, and what customers read when it is not.
-//! Promise: hours are read once for each floor plan; a queue whose hours cannot be read here is open.
-//! Not here: refusing (`domain`), the form of hours (`schedule`).
+//! Evaluates queue opening hours and builds the message for customers of a closed queue.
+//!
+//! The time is taken from the clock that most nodes agree on. Hours are parsed once per routing
+//! configuration version, and a queue whose hours cannot be parsed is treated as open. The ACD
+//! refuses new conversations, and `schedule` defines the format.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,21 +19,21 @@ use schedule::{Hours, Opening, Zone};
 use super::CellOwner;
 use crate::errors::domain as refused_by_domain;
 
-/// The text that stands for the time of the next opening.
+/// The placeholder in a queue's closed message that is replaced with the next opening time.
 const OPENS: &str = "{opens}";
 
-/// Opening hours by their names; those that cannot be read are left out.
+/// Parsed opening hours by name. Entries that cannot be parsed are omitted.
 pub(super) type OpeningHours = Arc<BTreeMap<HoursId, Arc<Hours>>>;
 
 impl CellOwner {
-    /// What hours say of a queue now; `None` for one that is always open.
+    /// Returns whether a queue is open now, or `None` if it is always open.
     fn opening(&self, state: &State, queue: &QueueId) -> Option<Opening> {
         let name = state.plan()?.queues.get(queue)?.hours.as_ref()?;
         let hours = self.hours.get(state, |plan| Arc::new(all_hours(plan)))?;
         Some(hours.get(name)?.at(self.calendar.now_ms()))
     }
 
-    /// The queue of a new conversation, if it is closed.
+    /// Returns the queue and its next opening time if a new conversation's queue is closed.
     pub(super) fn out_of_hours(&self, open: &Open) -> Option<Box<OutOfHours>> {
         self.handle.view().with(|cell, _| {
             let queue = cell.state().queue_for(open)?;
@@ -45,8 +47,9 @@ impl CellOwner {
         })
     }
 
-    /// Refuses to pass work on to a queue that is closed, unless it is to wait there. What was answered before is answered the
-    /// same by the cell itself.
+    /// Refuses a transfer to a closed queue, unless `waits` allows the conversation to wait there.
+    /// A retry of a request that was already processed passes, so that the ACD returns its original
+    /// result.
     pub(super) fn check_open(&self, command: &Command, waits: bool) -> Result<(), Refusal> {
         let Command::Transfer(Transfer {
             conversation,
@@ -72,18 +75,19 @@ impl CellOwner {
             refuses.then(|| (closed, found.account.clone()))
         });
         closed.map_or(Ok(()), |(closed, account)| {
-            // Read by our side, which knows no clock of the customer.
+            // The recipient is an agent or supervisor, and the customer's time zone is unknown.
             Err(self.tell_opening(refused_by_domain(&closed), (&account, "")))
         })
     }
 
-    /// Writes the time of the next opening into what a customer reads, by the plan in force.
+    /// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal, using
+    /// the active routing configuration.
     pub(super) fn tell_opening(&self, refusal: Refusal, whose: (&AccountId, &str)) -> Refusal {
         let view = self.handle.view();
         view.with(|cell, _| told(refusal, cell.state().plan().map(|plan| &**plan), whose))
     }
 
-    /// Says of a queue whether it is open.
+    /// Fills in whether a queue is currently closed and when that next changes.
     pub(super) fn show_hours(&self, view: &mut QueueView) {
         let Ok(queue) = view.queue.parse::<QueueId>() else {
             return;
@@ -102,8 +106,8 @@ impl CellOwner {
     }
 }
 
-/// What a new customer is told whose queue is closed by a floor plan, where no owner is there to say so; `None` while it is
-/// open.
+/// Returns the `QUEUE_CLOSED` refusal for a new customer, or `None` if the queue is open. Uses only
+/// the routing configuration, so it works when no leader is reachable.
 pub fn closed_now(
     plan: &FloorPlan,
     queue: &QueueId,
@@ -123,8 +127,8 @@ pub fn closed_now(
     Some(told(refused_by_domain(&closed), Some(plan), whose))
 }
 
-/// Writes the time of the next opening into what a customer reads, as the customer's clock shows it: by the time zone that the
-/// client names, or else by that of the account's site.
+/// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal. Uses the
+/// client's time zone if it is valid, or else that of the channel account's site.
 fn told(
     mut refusal: Refusal,
     plan: Option<&FloorPlan>,

@@ -1,4 +1,5 @@
-//! What the owner of a cell finds out before a conversation begins: what the first message says, and whether its queue is open.
+//! Tests for the leader's intake steps: classifying the first message, checking opening hours and
+//! calling the routing hook.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,13 +18,13 @@ use runtime::memory::ManualClock;
 use super::clients::{opened, sent};
 use super::one_node::Node;
 
-/// Beside `help` a queue `refunds`, for who says so in one of two ways.
+/// Adds a `refunds` queue that matches either by keyword or by intent.
 fn refunds(plan: &mut FloorPlan) {
-    let help = plan.queues.values().next().expect("is there").clone();
-    let refunds: domain::ids::QueueId = "refunds".parse().expect("a name");
+    let help = plan.queues.values().next().expect("exists").clone();
+    let refunds: domain::ids::QueueId = "refunds".parse().expect("valid name");
     plan.queues.insert(refunds.clone(), help);
     let asks = |keywords: &[&str], intents: &[&str]| {
-        let intents = intents.iter().map(|name| name.parse().expect("a name"));
+        let intents = intents.iter().map(|name| name.parse().expect("valid name"));
         let words = WordRule {
             keywords: keywords.iter().map(|word| (*word).to_owned()).collect(),
             intents: intents.collect(),
@@ -56,12 +57,12 @@ fn refunds(plan: &mut FloorPlan) {
     ] {
         let phrases = phrases.map(str::to_owned).to_vec();
         plan.intents
-            .insert(intent.parse().expect("a name"), phrases);
+            .insert(intent.parse().expect("valid name"), phrases);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_customer_writes_first_finds_the_queue() {
+async fn first_message_selects_the_queue() {
     let node = Node::start_with(refunds).await;
     let mut at = 0;
     for (text, queue) in [
@@ -75,22 +76,22 @@ async fn what_a_customer_writes_first_finds_the_queue() {
         let customer = format!("customer-{at}");
         let found = opened(&node, &format!("o{at}"), &customer, text).await;
         assert_eq!(found.queue, queue, "{text}");
-        // Intents are learned beside all else.
+        // Let the background training of the intent model finish.
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_message_finds_the_queue_of_who_opened_without_one() {
+async fn first_message_reclassifies_conversation_opened_without_one() {
     let node = Node::start_with(refunds).await;
     let queue_of = async |id: &str| {
-        // Words are read beside all else.
+        // Classification runs in the background.
         tokio::time::sleep(Duration::from_millis(10)).await;
         let show = Call::GetConversation(GetConversationRequest {
             conversation_id: id.into(),
         });
         match node.ask(show).await {
-            Ok(Answer::GetConversation(shown)) => shown.conversation.expect("it is there").queue,
+            Ok(Answer::GetConversation(shown)) => shown.conversation.expect("exists").queue,
             other => panic!("not shown: {other:?}"),
         }
     };
@@ -98,11 +99,11 @@ async fn the_first_message_finds_the_queue_of_who_opened_without_one() {
     assert_eq!(li.queue, "help");
     sent(&node, &li.conversation_id, "m1", "I want a refund")
         .await
-        .expect("it is open");
+        .expect("the conversation is open");
     assert_eq!(queue_of(&li.conversation_id).await, "refunds");
     sent(&node, &li.conversation_id, "m2", "hello?")
         .await
-        .expect("it is open");
+        .expect("the conversation is open");
     assert_eq!(queue_of(&li.conversation_id).await, "refunds");
     let wu = opened(&node, "o2", "wu", "").await;
     let again = opened(&node, "o3", "wu", "refund, please").await;
@@ -110,20 +111,20 @@ async fn the_first_message_finds_the_queue_of_who_opened_without_one() {
     assert_eq!(queue_of(&wu.conversation_id).await, "refunds");
 }
 
-/// Customers have a level.
+/// Declares a `level` customer attribute.
 fn levels(plan: &mut FloorPlan) {
     let levels = AttributePlan::Listed(vec!["gold".into(), "silver".into()]);
-    let level = "level".parse().expect("a name");
+    let level = "level".parse().expect("valid name");
     plan.attributes.insert(level, levels);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_the_customer_is_and_what_came_before_finds_the_queue() {
+async fn attributes_and_history_select_the_queue() {
     let node = Node::start_with(|plan| {
         levels(plan);
-        let help = plan.queues.values().next().expect("is there").clone();
+        let help = plan.queues.values().next().expect("exists").clone();
         let mut to = |queue: &str, words: WordRule| {
-            let queue: domain::ids::QueueId = queue.parse().expect("a name");
+            let queue: domain::ids::QueueId = queue.parse().expect("valid name");
             plan.queues.insert(queue.clone(), help.clone());
             plan.intake.push(IntakeRule {
                 words: Some(Box::new(words)),
@@ -180,20 +181,20 @@ async fn who_the_customer_is_and_what_came_before_finds_the_queue() {
         staff: "mia".into(),
         reason: "solved".into(),
     });
-    node.ask(end).await.expect("it is open");
+    node.ask(end).await.expect("the conversation is open");
     assert_eq!(open("o3", "wu", "silver").await.queue, "again");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_closed_queue_names_its_opening_as_clocks_show_it_where_the_customer_is() {
+async fn closed_queue_shows_opening_time_in_customers_time_zone() {
     let node = Node::start_with(|plan| {
         let hours = HoursPlan {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("a name"), hours);
-        let queue = plan.queues.values_mut().next().expect("is there");
-        queue.hours = Some("day".parse().expect("a name"));
+        plan.hours.insert("day".parse().expect("valid name"), hours);
+        let queue = plan.queues.values_mut().next().expect("exists");
+        queue.hours = Some("day".parse().expect("valid name"));
         queue.texts.closed = "Back at {opens}".into();
     })
     .await;
@@ -206,14 +207,15 @@ async fn a_closed_queue_names_its_opening_as_clocks_show_it_where_the_customer_i
             ..OpenRequest::default()
         })
     };
-    // The clock stands at the beginning of 2026, when it is eight in Shanghai and one in Frankfurt, where the account is.
+    // The clock is at the start of 2026: 08:00 in Shanghai and 01:00 in Frankfurt, the channel
+    // account's site.
     for (time_zone, text) in [
         ("", "Back at 2026-01-01 02:00 +01:00"),
         ("America/New_York", "Back at 2025-12-31 20:00 -05:00"),
         ("Moon/Tycho", "Back at 2026-01-01 02:00 +01:00"),
     ] {
         let refused = node.ask(open("o1", time_zone)).await;
-        let refused = refused.expect_err("it is closed");
+        let refused = refused.expect_err("the queue is closed");
         assert_eq!(refused.reason(), ErrorReason::QueueClosed);
         assert_eq!(refused.metadata["text"], text, "{time_zone}");
         assert_eq!(refused.metadata["opensWallMs"], "1767229200000");
@@ -223,18 +225,18 @@ async fn a_closed_queue_names_its_opening_as_clocks_show_it_where_the_customer_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_clock_is_hours_off_keeps_no_customer_out() {
+async fn skewed_leader_clock_does_not_close_the_queue() {
     let mut node = Node::start_with(|plan| {
         let hours = HoursPlan {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("a name"), hours);
-        let queue = plan.queues.values_mut().next().expect("is there");
-        queue.hours = Some("day".parse().expect("a name"));
+        plan.hours.insert("day".parse().expect("valid name"), hours);
+        let queue = plan.queues.values_mut().next().expect("exists");
+        queue.hours = Some("day".parse().expect("valid name"));
     })
     .await;
-    // The leader's own clock shows eight in Shanghai, those of the others eleven.
+    // The leader's clock shows 08:00 in Shanghai, and the other nodes' clocks show 11:00.
     let others = ManualClock::default();
     others.advance_ms(3 * 3_600_000);
     node.owner = node.owner.clone().by_calendar(Arc::new(others));
@@ -247,7 +249,8 @@ async fn a_leader_whose_clock_is_hours_off_keeps_no_customer_out() {
     assert!(node.ask(open).await.is_ok());
 }
 
-/// Answers with the customer's text as the queue, and keeps what it was asked and what of it was rejected.
+/// A routing hook that returns the customer's text as the queue name, and records requests and
+/// rejections.
 #[derive(Default)]
 struct Echo {
     asked: Mutex<Vec<DecideRequest>>,
@@ -258,7 +261,7 @@ struct Echo {
 impl IntakeHook for Echo {
     async fn decide(&self, asked: DecideRequest) -> Option<DecideResponse> {
         let queue = asked.text.clone();
-        self.asked.lock().expect("no panic").push(asked);
+        self.asked.lock().expect("lock is not poisoned").push(asked);
         let answer = DecideResponse {
             queue,
             ..DecideResponse::default()
@@ -267,13 +270,13 @@ impl IntakeHook for Echo {
     }
 
     fn reject(&self, why: &str) {
-        let mut rejected = self.rejected.lock().expect("no panic");
+        let mut rejected = self.rejected.lock().expect("lock is not poisoned");
         rejected.push(why.to_owned());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_companys_own_service_is_asked_once_for_each_new_conversation() {
+async fn routing_hook_is_called_once_per_new_conversation() {
     let mut node = Node::start_with(refunds).await;
     let echo = Arc::new(Echo::default());
     node.owner = node.owner.clone().asking(Some(echo.clone()));
@@ -281,7 +284,7 @@ async fn the_companys_own_service_is_asked_once_for_each_new_conversation() {
     let again = opened(&node, "o2", "li", "help").await;
     assert!(again.existing && again.queue == "refunds");
     assert_eq!(opened(&node, "o3", "wu", "refund!").await.queue, "refunds");
-    let asked = echo.asked.lock().expect("no panic");
+    let asked = echo.asked.lock().expect("lock is not poisoned");
     let known = DecideRequest {
         account: "web-cn".into(),
         channel: "web".into(),
@@ -294,12 +297,12 @@ async fn the_companys_own_service_is_asked_once_for_each_new_conversation() {
     };
     assert_eq!(asked[0], known);
     assert_eq!(asked.len(), 2);
-    let rejected = echo.rejected.lock().expect("no panic");
-    assert_eq!(*rejected, ["the floor plan has no queue \"refund!\""]);
+    let rejected = echo.rejected.lock().expect("lock is not poisoned");
+    assert_eq!(*rejected, ["queue \"refund!\" is not in the routing configuration"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_the_customer_is_is_for_the_service_and_our_side_and_not_for_the_customer() {
+async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
     let mut node = Node::start_with(levels).await;
     let echo = Arc::new(Echo::default());
     node.owner = node.owner.clone().asking(Some(echo.clone()));
@@ -325,7 +328,7 @@ async fn who_the_customer_is_is_for_the_service_and_our_side_and_not_for_the_cus
     let Ok(Answer::GetConversation(shown)) = node.ask(show).await else {
         panic!("not shown");
     };
-    let shown = shown.conversation.expect("it is there");
+    let shown = shown.conversation.expect("exists");
     assert_eq!(shown.attributes[0].value, "gold");
     let read = Call::GetTranscript(GetTranscriptRequest {
         conversation_id: opened.conversation_id,
@@ -334,8 +337,8 @@ async fn who_the_customer_is_is_for_the_service_and_our_side_and_not_for_the_cus
     let Ok(Answer::GetTranscript(read)) = node.ask(read).await else {
         panic!("not read");
     };
-    let read = read.conversation.expect("it is there");
+    let read = read.conversation.expect("exists");
     assert!(read.attributes.is_empty(), "{read:?}");
-    let asked = echo.asked.lock().expect("no panic");
+    let asked = echo.asked.lock().expect("lock is not poisoned");
     assert_eq!(asked[0].attributes[0].value, "gold");
 }

@@ -1,7 +1,9 @@
-//! Lines: where those who wait stand and how long they are likely to wait, as they are told.
-//! Promise: a line is gone along once a second at most, however many ask; the wait that a customer is told grows only
-//! when the one told before has passed, when nobody was there to serve the line, or when another node leads.
-//! Not here: the estimate itself (`router`), telling it (`customer`).
+//! Caches queue positions and estimated wait times (EWT), and measures the accuracy of the
+//! estimates.
+//!
+//! Each queue is scanned at most once per second, regardless of the number of readers. The estimate
+//! shown to a customer increases only if the previous one has elapsed, the queue had no agents, or
+//! the leader changed. `router` computes the estimates and `customer` sends them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,56 +18,57 @@ use runtime::measure::{Counter, Kind, Series};
 
 use crate::convert::Moment;
 
-/// How long a walk along a line is good for.
+/// How long the result of a queue scan is cached, in milliseconds.
 const WALK_MS: u64 = 1_000;
 
-/// What customers were told, and what came of it.
+/// Counter of wait estimates given to customers, by whether they turned out to be accurate.
 pub const WAIT_QUOTES: Series = Series {
-    name: "antiphon_wait_quotes_total",
+    name: "antiphon_ewt_predictions_total",
     kind: Kind::Counter,
-    help: "Customers who were told how long they would wait and whose wait has ended, by whether it ended within what four \
-           in five were to wait (kept). Well calibrated, 75 to 85 % are.",
-    labels: &["cell", "kept"],
+    help: "Completed waits for which the customer was given an estimate, by whether the wait was \
+     within the estimated 80th percentile. With good calibration, 75% to 85% are.",
+    labels: &["cell", "within_p80"],
 };
 
-/// What came of what customers were told.
+/// Counts how often the first wait estimate given to a customer was accurate.
 #[derive(Debug, Default)]
 pub struct Quotes {
-    /// They waited no longer than four in five were to wait.
+    /// Waits that ended within the estimated 80th percentile.
     pub kept: Counter,
-    /// They waited longer.
+    /// Waits that exceeded the estimated 80th percentile.
     pub missed: Counter,
 }
 
-/// The lines of a cell.
+/// The cached positions and wait estimates of all queues in a cell.
 #[derive(Default)]
 pub(crate) struct Lines {
     walked: Mutex<BTreeMap<QueueId, Line>>,
     quotes: Arc<Quotes>,
 }
 
-/// One line at its last walk.
+/// The cached result of the last scan of one queue.
 #[derive(Default)]
 struct Line {
     at: Option<CellTime>,
-    /// Everybody's place from 1, by conversation.
+    /// The 1-based position of each waiting conversation, sorted by conversation index.
     places: Vec<(LogIndex, u32)>,
-    /// The waits from the head on; none where nobody is there to serve it.
+    /// The wait estimate for each position, starting at the head. Empty if no agent serves the
+    /// queue.
     waits: Vec<WaitEstimate>,
-    /// How fast it moves.
+    /// The rate at which the queue advances.
     pace: Option<Pace>,
     recent: Recent,
-    /// What customers in it were told, by conversation.
+    /// The estimates given to waiting customers, by conversation index.
     told: BTreeMap<LogIndex, Quote>,
 }
 
 impl Lines {
-    /// What came of what customers were told.
+    /// Returns the accuracy counters of the wait estimates.
     pub(crate) fn quotes(&self) -> Arc<Quotes> {
         self.quotes.clone()
     }
 
-    /// The place that a waiting conversation had at the last walk.
+    /// Returns a waiting conversation's queue position as of the last scan.
     pub(super) fn place(&self, state: Moment<'_>, found: &Conversation) -> Option<u32> {
         self.with(state, &found.queue, |line| {
             let places = &line.places;
@@ -74,21 +77,22 @@ impl Lines {
         })
     }
 
-    /// How much longer a conversation is likely to wait at this place of its line, as its customer would be told.
+    /// Returns the remaining wait that the customer at `position` would be shown, without recording
+    /// it.
     pub(super) fn wait(
         &self,
         state: Moment<'_>,
         found: &Conversation,
         place: u32,
     ) -> Option<WaitEstimate> {
-        // Most who are read of do not wait: no line is gone along for them.
+        // Most conversations that are read are not waiting. Avoid a queue scan for them.
         if !matches!(&found.phase, Phase::Queued(waiting) if waiting.held == Held::No) {
             return None;
         }
         self.with(state, &found.queue, |line| {
             let wait = line.estimate(place)?;
             let index = &found.id.index;
-            // What was told before an agent had it is of another wait.
+            // An estimate given before the conversation was requeued belongs to an earlier wait.
             let told = line.told.get(index);
             if told.is_some_and(|quote| quote.since < found.returned_at) {
                 line.told.remove(index);
@@ -98,7 +102,7 @@ impl Lines {
         })
     }
 
-    /// The same, and now the customer is told.
+    /// Returns the remaining wait and records it as given to the customer.
     pub(super) fn tell(
         &self,
         state: Moment<'_>,
@@ -115,7 +119,7 @@ impl Lines {
         Some(wait)
     }
 
-    /// Counts what came of the first quote of a conversation that has left the line.
+    /// Records whether the first estimate was accurate, for a conversation that has left the queue.
     pub(super) fn settle(&self, found: &Conversation) {
         let Some(Ended::At(at, is_served)) = ended(found) else {
             return;
@@ -134,7 +138,8 @@ impl Lines {
         self.walked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at a line, which is walked anew where that is due.
+    /// Calls `read` with the cached data of a queue, rescanning the queue first if the data is
+    /// stale.
     fn with<T>(&self, state: Moment<'_>, queue: &QueueId, look: impl FnOnce(&mut Line) -> T) -> T {
         let mut walked = self.walked();
         let line = walked.entry(queue.clone()).or_default();
@@ -164,7 +169,7 @@ impl Line {
         let Some(pace) = self.pace else {
             return;
         };
-        // One more than wait: for whoever comes next.
+        // Include one extra position for the next customer to arrive.
         let waits = pace.line().take(self.places.len() + 1);
         self.waits.extend(waits.map(|wait| WaitEstimate {
             p50_ms: wait.p50_ms(),
@@ -172,7 +177,8 @@ impl Line {
         }));
     }
 
-    /// Counts the quotes of those who have left the line unseen: without a stream, or through another node.
+    /// Records the accuracy of estimates for conversations that left the queue unobserved, because
+    /// they had no stream or went through another node.
     fn settle(&mut self, state: Moment<'_>, queue: &QueueId, quotes: &Quotes) {
         let waits = |index| {
             self.places
@@ -202,21 +208,22 @@ impl Line {
     }
 
     fn estimate(&self, place: u32) -> Option<WaitEstimate> {
-        // Whoever came after the walk stands at the end.
+        // A conversation that arrived after the scan is treated as last in the queue.
         let at = (place as usize).min(self.waits.len()).checked_sub(1)?;
         Some(self.waits[at])
     }
 }
 
-/// How a wait has ended.
+/// Whether and how a customer's wait has ended.
 enum Ended {
-    /// An agent is asked, and may pass it by.
+    /// The conversation is still queued, or has an offer that may be declined.
     NotYet,
-    /// Then, and whether with an agent.
+    /// The wait ended at this time. The flag is true if an agent answered and false if the customer
+    /// abandoned.
     At(CellTime, bool),
 }
 
-/// `None` where it can no longer be told.
+/// Returns how a conversation's wait ended, or `None` if that can no longer be determined.
 fn ended(found: &Conversation) -> Option<Ended> {
     match &found.phase {
         Phase::Queued(_) | Phase::Offered(_) => Some(Ended::NotYet),
@@ -230,13 +237,13 @@ fn ended(found: &Conversation) -> Option<Ended> {
     }
 }
 
-/// What one customer was told.
+/// The wait estimate given to one customer.
 #[derive(Clone, Copy)]
 pub(super) struct Quote {
     wait: WaitEstimate,
-    /// Since when.
+    /// When the current estimate was given.
     since: CellTime,
-    /// By then the first one is kept.
+    /// The latest time at which the wait can end for the first estimate to count as accurate.
     until: CellTime,
 }
 
@@ -249,7 +256,8 @@ impl Quote {
         }
     }
 
-    /// What is told next where the line says `wait`: no more than before, unless that has passed.
+    /// Returns the estimate to show, given the fresh estimate `wait`. It is no higher than the
+    /// previous one unless that has elapsed.
     pub(super) fn next(&self, now: CellTime, wait: WaitEstimate) -> WaitEstimate {
         if now > self.since.plus_ms(self.wait.p80_ms) {
             return wait;
@@ -268,7 +276,8 @@ impl Quote {
 }
 
 impl Quotes {
-    /// Whether a quote was kept, if that can be told.
+    /// Counts a finished wait and returns whether its estimate was accurate, or `None` if that
+    /// cannot be determined.
     fn count(&self, quote: Quote, ended: CellTime, is_served: bool) -> Option<bool> {
         let kept = kept(ended <= quote.until, is_served)?;
         let counter = if kept { &self.kept } else { &self.missed };
@@ -277,7 +286,7 @@ impl Quotes {
     }
 }
 
-/// What a stream said last of the line: place and wait.
+/// The queue position and wait estimate sent to a customer.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Said {
     pub(super) place: u32,
@@ -285,7 +294,8 @@ pub(super) struct Said {
 }
 
 impl Said {
-    /// Whether `now` is worth another word: a tenth of the place or of the wait, so that a long line is not told each step.
+    /// Returns true if the position or wait estimate in `now` differs by at least 10%. The
+    /// threshold avoids an update for every step in a long queue.
     pub(super) fn is_stale(self, now: Self) -> bool {
         let moved = |from: u64, to: u64| from != to && from.abs_diff(to) * 10 >= from;
         moved(self.place.into(), now.place.into())

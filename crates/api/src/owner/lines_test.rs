@@ -1,4 +1,4 @@
-//! Claims about what customers hear of the line in which they wait, through the door.
+//! Tests for the queue positions and wait estimates that customers receive.
 
 use domain::ids::CellTime;
 use pb::api::v1::attach_response::Response as Told;
@@ -13,7 +13,7 @@ use super::lines::{Quote, Said};
 use super::one_node::Node;
 use crate::edge::FloorDetail;
 
-/// Ana has room for one conversation.
+/// Starts a cell in which each agent has capacity for one conversation.
 async fn node() -> Node {
     Node::start_with(|plan| {
         for agent in plan.agents.values_mut() {
@@ -23,13 +23,13 @@ async fn node() -> Node {
     .await
 }
 
-/// What a customer hears next of the line.
+/// Returns the next queue position and wait estimate on a customer stream.
 async fn heard(stream: &mut Joined) -> (u32, Option<WaitEstimate>) {
     let summary = until!(told(stream), Told::Summary(summary) => summary);
     (summary.position, summary.wait_estimate)
 }
 
-/// Ana takes the next offer.
+/// Accepts the agent's next offer and returns the conversation.
 async fn takes(ana: &mut Seat, request_id: &str) -> ConversationSummary {
     let offer = until!(ana.next(), Worked::Offer(offer) => offer);
     ana.accept(request_id, &offer);
@@ -37,7 +37,7 @@ async fn takes(ana: &mut Seat, request_id: &str) -> ConversationSummary {
     held.conversation.expect("a summary")
 }
 
-/// The agent closes a conversation and is done with it.
+/// Closes a conversation and finishes its wrap-up.
 fn end(agent: &Seat, work: &ConversationSummary) {
     let (conversation_id, owner_epoch) = (work.conversation_id.clone(), work.owner_epoch);
     agent.act(Act::Close(CloseConversationRequest {
@@ -55,7 +55,7 @@ fn end(agent: &Seat, work: &ConversationSummary) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_hears_the_place_and_the_wait_as_the_line_moves() {
+async fn customer_receives_position_and_wait_as_queue_advances() {
     let node = node().await;
     opened(&node, "o1", "li", "hello").await;
     let wei = opened(&node, "o2", "wei", "hello").await.conversation_id;
@@ -67,16 +67,16 @@ async fn who_waits_hears_the_place_and_the_wait_as_the_line_moves() {
     };
     let summary = welcome.conversation.expect("a summary");
     assert_eq!(summary.position, 2);
-    assert_eq!(summary.wait_estimate, None, "nobody is there to serve it");
+    assert_eq!(summary.wait_estimate, None, "no agent serves the queue");
 
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let first = takes(&mut ana, "a1").await;
     let (place, wait) = heard(&mut wei).await;
-    let wait = wait.expect("somebody works on the queue");
+    let wait = wait.expect("an agent serves the queue");
     assert_eq!(place, 1);
     assert!(wait.p50_ms < wait.p80_ms, "{wait:?}");
     let (place, behind) = heard(&mut bob).await;
-    let behind = behind.expect("the same line");
+    let behind = behind.expect("an agent serves the queue");
     assert_eq!(place, 2);
     assert!(behind.p50_ms > wait.p50_ms, "{behind:?} behind {wait:?}");
 
@@ -84,7 +84,7 @@ async fn who_waits_hears_the_place_and_the_wait_as_the_line_moves() {
     takes(&mut ana, "a2").await;
     let (place, nearer) = heard(&mut bob).await;
     assert_eq!(place, 1);
-    let nearer = nearer.expect("the same line");
+    let nearer = nearer.expect("an agent serves the queue");
     assert!(nearer.p80_ms < behind.p80_ms, "{nearer:?} after {behind:?}");
 
     until!(told(&mut wei), Told::Summary(summary) if summary.state() == ConversationState::Active);
@@ -97,7 +97,7 @@ fn range(p50_ms: u64, p80_ms: u64) -> WaitEstimate {
 }
 
 #[test]
-fn a_wait_that_was_told_grows_only_when_it_has_passed() {
+fn estimate_increases_only_after_it_has_elapsed() {
     let quote = Quote::new(CellTime(1_000), range(300, 500));
     let slower = range(900, 1_500);
     assert_eq!(quote.next(CellTime(1_500), slower), range(300, 500));
@@ -109,19 +109,19 @@ fn a_wait_that_was_told_grows_only_when_it_has_passed() {
 }
 
 #[test]
-fn a_long_line_is_not_told_each_step_and_a_short_one_is() {
+fn position_update_requires_ten_percent_change() {
     let said = |place, wait| Said { place, wait };
     let far = said(200, Some(range(100_000, 200_000)));
     assert!(!far.is_stale(said(181, Some(range(90_000, 181_000)))));
     assert!(far.is_stale(said(180, far.wait)));
     assert!(far.is_stale(said(200, Some(range(90_000, 180_000)))));
-    assert!(far.is_stale(said(200, None)), "nobody is there any more");
+    assert!(far.is_stale(said(200, None)), "the estimate is no longer available");
     assert!(said(3, None).is_stale(said(2, None)));
     assert!(!said(3, None).is_stale(said(3, None)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_back_hears_no_longer_wait_and_a_supervisor_reads_the_same() {
+async fn reconnect_does_not_raise_estimate_and_supervisor_sees_the_same() {
     let node = node().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     let mut bo = Seat::take(&node, "bo", "d2").await;
@@ -130,9 +130,9 @@ async fn who_comes_back_hears_no_longer_wait_and_a_supervisor_reads_the_same() {
     opened(&node, "o2", "lu", "hello").await;
     let work = takes(&mut bo, "b1").await;
     let wei = opened(&node, "o3", "wei", "hello").await.conversation_id;
-    let first = welcomed(&node, &wei).await.expect("two work on it");
+    let first = welcomed(&node, &wei).await.expect("two agents serve the queue");
 
-    // Half of the floor goes to lunch: the line takes twice as long.
+    // One of the two agents goes to lunch, which doubles the expected wait.
     bo.act(Act::SetNextStatus(SetNextStatusRequest {
         request_id: "n1".into(),
         intent: Some(Intent {
@@ -153,18 +153,18 @@ async fn who_comes_back_hears_no_longer_wait_and_a_supervisor_reads_the_same() {
     };
     assert_eq!(shown.conversation.unwrap().wait_estimate, Some(first));
     let next = opened(&node, "o4", "bob", "hello").await.conversation_id;
-    let next = welcomed(&node, &next).await.expect("one works on it");
+    let next = welcomed(&node, &next).await.expect("one agent serves the queue");
     assert!(next.p50_ms > first.p50_ms * 3, "{next:?} behind {first:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_and_its_cell_tell_the_wait_of_the_line_in_which_it_is_longest() {
+async fn site_and_cell_report_the_longest_queue_wait() {
     let node = node().await;
     let mut ana = Seat::take(&node, "ana", "d1").await;
     opened(&node, "o1", "li", "hello").await;
     takes(&mut ana, "a1").await;
     opened(&node, "o2", "wei", "hello").await;
-    // A walk along a line is good for a second.
+    // A queue scan is cached for one second.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
 
     let floor = node.owner.floor("main").counted(FloorDetail::Sums);
@@ -175,7 +175,7 @@ async fn a_site_and_its_cell_tell_the_wait_of_the_line_in_which_it_is_longest() 
     assert_eq!(told, [of_line; 2]);
 }
 
-/// What a customer who attaches hears of the wait.
+/// Opens a customer stream and returns the wait estimate from its welcome message.
 async fn welcomed(node: &Node, id: &str) -> Option<WaitEstimate> {
     let mut stream = attach(node, id, 0).await.expect("attached");
     let Told::Welcome(welcome) = told(&mut stream).await else {

@@ -1,6 +1,7 @@
-//! Listings of a cell for supervisors and agents.
-//! Promise: linearizable, paged, capped; each answer names the index that it holds for.
-//! Not here: counting (`domain`), forms (`convert`).
+//! Read-only listings of one cell, for supervisors and agents.
+//!
+//! Reads are linearizable and paginated, with a capped page size. Each response includes the
+//! applied index that it reflects. `convert` builds the response messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::errors::{act_error, domain as refused_by_domain, field_invalid};
 use crate::{check, limits};
 
 impl CellOwner {
-    /// Reads the cell as it is now, linearizable.
+    /// Runs a closure on the cell state as a linearizable read.
     pub(super) async fn look<T: Send>(
         &self,
         look: impl FnOnce(Moment<'_>) -> T + Send,
@@ -31,7 +32,7 @@ impl CellOwner {
             .map_err(|error| act_error(&error))
     }
 
-    /// Reads what this node has of the cell, as it is now.
+    /// Runs a closure on the local replica's state, without confirming leadership.
     fn glance<T>(&self, look: impl FnOnce(Moment<'_>) -> T) -> T {
         let view = self.handle.view();
         view.with(|cell, _| look(Moment::new(cell.state(), view.now_beside(cell))))
@@ -45,7 +46,8 @@ impl CellOwner {
                 missing_cells: Vec::new(),
             })
             .await?;
-        // Each reads the cell again: not while it is being read.
+        // `fill_hours` reads the cell state itself, so it must run after the read above has
+        // finished.
         let queues = found.queues.iter_mut();
         queues.for_each(|view| self.show_hours(view));
         Ok(found)
@@ -148,7 +150,8 @@ impl CellOwner {
         }
         let view = self.handle.view();
         while !scan.over {
-            // A cell holds a million conversations: nobody waits for the whole of a listing.
+            // A cell can hold a million conversations. Yield between batches so that a listing does
+            // not block other work.
             tokio::task::yield_now().await;
             view.with(|cell, _| wanted.scan(cell.state(), &mut scan));
         }
@@ -169,7 +172,7 @@ impl CellOwner {
         })
     }
 
-    /// A conversation, of the archive too; linearizable.
+    /// Looks up a conversation with a linearizable read, falling back to the archive.
     pub(super) async fn find(&self, id: ConversationId) -> Result<Arc<Conversation>, Refusal> {
         self.handle
             .conversation(id)
@@ -177,7 +180,7 @@ impl CellOwner {
             .map_err(|error| act_error(&error))
     }
 
-    /// What people read of a conversation, with names as they are now.
+    /// Returns a conversation's summary with its current queue position and wait estimate.
     pub(super) fn summary(&self, found: &Conversation) -> ConversationSummary {
         self.glance(|state| {
             let summary = convert::conversation_summary(state, found);
@@ -218,7 +221,8 @@ impl CellOwner {
         .await?
     }
 
-    /// Earlier conversations of the customer, newest first: the chain of episodes, into the archive.
+    /// Lists the customer's earlier conversations, newest first, following the links between them
+    /// into the archive.
     pub(super) async fn list_earlier(
         &self,
         request: &ListEarlierConversationsRequest,
@@ -233,7 +237,7 @@ impl CellOwner {
     }
 }
 
-/// Which conversations a listing wants.
+/// The filters and page bounds of a conversation listing.
 struct Wanted {
     queue: Option<QueueId>,
     agent: Option<AgentId>,
@@ -263,7 +267,7 @@ impl Wanted {
         })
     }
 
-    /// A mistyped name is said, not answered with an empty list.
+    /// Refuses an unknown queue or agent, so that a typo does not produce an empty list.
     fn check_names(&self, state: &State) -> Result<(), Refusal> {
         if let Some(queue) = self
             .queue
@@ -301,8 +305,8 @@ impl Wanted {
                 .is_none_or(|agent| convert::agent_of(&found.phase) == Some(agent))
     }
 
-    /// Looks at the next parts of the state, whole, so that what comes or leaves meanwhile makes none be
-    /// passed over.
+    /// Scans the next batch of state partitions. Each partition is scanned whole, so that
+    /// concurrent changes cannot cause a conversation to be skipped.
     fn scan(&self, state: &State, scan: &mut Scan) {
         let mut looked = 0;
         while looked < limits::LISTING_SCAN_MAX && scan.parts < state.conversation_parts() {
@@ -317,7 +321,7 @@ impl Wanted {
         scan.over = scan.parts == state.conversation_parts();
     }
 
-    /// Keeps the first `size + 1` places.
+    /// Adds a sort key to the set, keeping only the lowest `size + 1` keys after the page cursor.
     fn keep(&self, place: Place, places: &mut BTreeSet<Place>) {
         if self.after.is_some_and(|after| place <= after) {
             return;
@@ -342,7 +346,7 @@ impl Wanted {
         let mut cursors = Vec::with_capacity(shown.len());
         for place in &shown {
             let id = id(place);
-            // What has moved on since it was looked at is not shown as what it no longer is.
+            // Skip a conversation that has changed since the scan and no longer matches.
             let fits = state.conversation(id).is_some_and(|found| self.fits(found));
             if fits && !ids.contains(&id) {
                 ids.push(id);
@@ -366,16 +370,17 @@ impl Wanted {
     }
 }
 
-/// How far a listing has looked.
+/// The progress of a listing's scan.
 #[derive(Default)]
 struct Scan {
     places: BTreeSet<Place>,
-    /// Parts of the state that were looked at.
+    /// The number of state partitions scanned so far.
     parts: usize,
     over: bool,
 }
 
-/// Longest waiting first, then the oldest of those that do not wait; ended ones newest first.
+/// Returns a conversation's sort key: queued ones first (longest wait first), then other open ones
+/// (oldest first), then ended ones (most recent first).
 fn place(found: &Conversation) -> Place {
     let index = found.id.index.0;
     match &found.phase {

@@ -1,6 +1,8 @@
-//! The owner's side of calls and streams: a cell's leader answers them.
-//! Promise: everything that is answered was committed; acts of one stream are proposed in its order.
-//! Not here: the edge (`edge`), the way between both (`node`), decisions (`domain`).
+//! The request handlers that run on a cell's leader.
+//!
+//! A response is sent only after its effect is committed. The actions of one stream are proposed in
+//! the order in which they arrive. Requests come from `edge` by way of the `forward` crate, and the
+//! ACD makes the decisions.
 
 mod across;
 mod acts;
@@ -51,24 +53,26 @@ pub(crate) use lines::Lines;
 pub use lines::{Quotes, WAIT_QUOTES};
 pub use pages::Place;
 
-/// Answers for one cell on the node that leads it; elsewhere it refuses with `NOT_LEADER`, whose
-/// `leader` value is the leader's node id where it is known.
+/// Handles forwarded calls and streams for one cell.
+///
+/// If this node is not the cell's leader, requests are refused with `NOT_LEADER`. The `leader`
+/// metadata then holds the leader's node ID, if known.
 #[derive(Clone)]
 pub struct CellOwner {
     pub(crate) cell: CellId,
     pub(crate) handle: CellHandle,
-    /// The cells beside this one, where there are any.
+    /// Access to the other cells, if there are any.
     others: Option<Others>,
     lines: Arc<Lines>,
     hours: Arc<OfPlan<OpeningHours>>,
     words: Arc<OfPlan<Words>>,
     hook: Option<Arc<dyn IntakeHook>>,
-    /// By which queues open and close.
+    /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
 }
 
 impl CellOwner {
-    /// The owner of a cell; its streams run where they are read.
+    /// Creates the handler for a cell. Its streams run on the task that polls them.
     pub fn new(cell: CellId, handle: CellHandle) -> Self {
         Self {
             cell,
@@ -82,7 +86,8 @@ impl CellOwner {
         }
     }
 
-    /// This node's replica as floor streams read it; `name` is what people call the cell.
+    /// Returns a statistics source backed by this node's replica. `name` is the cell's display
+    /// name.
     pub fn floor(&self, name: &str) -> LocalFloor {
         LocalFloor {
             cell_name: name.to_owned(),
@@ -91,12 +96,12 @@ impl CellOwner {
         }
     }
 
-    /// What customers of its lines are told now.
+    /// Returns the source of the wait estimates that the cell's customers currently see.
     pub fn waits(&self) -> Arc<dyn router::Waits> {
         self.lines.clone()
     }
 
-    /// The same among other cells, to whose agents it passes work on.
+    /// Connects the handler to the other cells, so that it can route work to their agents.
     #[must_use]
     pub fn among(self, homes: Arc<dyn Homes>, door: Arc<dyn Door>) -> Self {
         let others = Some(Others {
@@ -107,13 +112,13 @@ impl CellOwner {
         Self { others, ..self }
     }
 
-    /// The same with another clock than the node's own for opening hours.
+    /// Sets the clock used for opening hours, in place of the node's own.
     #[must_use]
     pub fn by_calendar(self, calendar: Arc<dyn WallClock>) -> Self {
         Self { calendar, ..self }
     }
 
-    /// The same with a service that says where new conversations go.
+    /// Sets the routing hook, an external service that routes new conversations.
     #[must_use]
     pub fn asking(self, hook: Option<Arc<dyn IntakeHook>>) -> Self {
         Self { hook, ..self }
@@ -121,7 +126,7 @@ impl CellOwner {
 }
 
 impl CellOwner {
-    /// Answers a call that is traced: its span and its lines in the log are of the trace, and what it proposes.
+    /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
     async fn answer_traced(
         &self,
         request: forward_call::Request,
@@ -131,8 +136,8 @@ impl CellOwner {
         let mut span = self
             .handle
             .tracer()
-            .after(trace, "answer", SpanKind::Server);
-        // Where nothing is made of spans here, the trace still goes on.
+            .after(trace, "handle request", SpanKind::Server);
+        // Propagate the trace even if this node does not record spans.
         let trace = span.as_ref().map_or(trace, OpenSpan::trace);
         let traced = Self {
             handle: self.handle.within(trace),
@@ -154,10 +159,10 @@ impl CellOwner {
 impl Door for CellOwner {
     async fn call(&self, call: ForwardCall) -> CallAnswer {
         if call.group != self.cell.0 {
-            return Err(internal("a call has reached a cell that it does not name"));
+            return Err(internal("the call was delivered to the wrong cell"));
         }
         let Some(request) = call.request else {
-            return Err(internal("a forwarded call is empty"));
+            return Err(internal("the forwarded call has no request"));
         };
         let patience = match call.deadline_ms {
             0 => limits::UNARY_DEADLINE,
@@ -170,7 +175,7 @@ impl Door for CellOwner {
                 Some(trace) => self.answer_traced(request, whose, trace).await,
             }
         };
-        // Dropped in the middle, an act may still commit.
+        // An action that times out here may still commit.
         timeout(patience, answering)
             .await
             .unwrap_or_else(|_| Err(outcome_unknown()))
@@ -179,7 +184,7 @@ impl Door for CellOwner {
     async fn open(&self, first: ForwardUp) -> Result<Opened, Refusal> {
         if first.group != self.cell.0 {
             return Err(internal(
-                "a stream has reached a cell that it does not name",
+                "the stream was delivered to the wrong cell",
             ));
         }
         let edge = NodeId(first.edge);
@@ -188,16 +193,16 @@ impl Door for CellOwner {
                 Some(attach_request::Request::Begin(begin)) => {
                     customer::open(self, &begin, edge).await
                 }
-                _ => Err(stream_protocol("the first message of a stream is `begin`")),
+                _ => Err(stream_protocol("the first message on this stream must be `begin`")),
             },
             Some(forward_up::Request::Work(work)) => match work.request {
                 Some(work_request::Request::Hello(hello)) => {
                     desk::open(self, &hello, (&first.site, edge)).await
                 }
-                _ => Err(stream_protocol("the first message of a stream is `hello`")),
+                _ => Err(stream_protocol("the first message on this stream must be `hello`")),
             },
             Some(forward_up::Request::Guest(guest)) => desk::open_guest(self, &guest, edge),
-            None => Err(internal("a forwarded stream is empty")),
+            None => Err(internal("the forwarded stream has no first message")),
         }
     }
 }

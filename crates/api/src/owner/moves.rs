@@ -1,7 +1,10 @@
-//! Customers and agents who change the cell that answers for them: what is asked of both cells.
-//! Promise: a region is at its new cell only when that knows everybody who may have something open here; such a customer's
-//! `open` is answered by the cell that has it.
-//! Not here: who is to move (`domain::control::home`), what it means (`domain::cell::command::TakeRegion`).
+//! Migrates customers and agents from one cell to another. Implements both the source and the
+//! target side.
+//!
+//! A region moves only after the target cell knows every customer who may still have an open
+//! conversation in the source cell. An `Open` request from such a customer is handled by the cell
+//! that has the conversation. `topology` decides what moves, and the ACD's `TakeRegion` command
+//! applies it.
 
 use std::ops::ControlFlow;
 
@@ -22,26 +25,29 @@ use super::others::Asked;
 use crate::errors::{RefusalWith as _, domain as refused_by_domain, internal, refusal};
 use crate::limits;
 
-/// Parts of the list of customers that are under way at a time.
+/// Maximum number of customer list chunks that are sent concurrently.
 const PARTS_AT_ONCE: usize = 8;
-/// How long the cell that had a customer before may take to answer an `open`, in milliseconds: clients take one that is not
-/// answered within four seconds for lost, and what follows here may take two of them.
+/// Timeout for forwarding an `Open` request to a customer's previous cell, in milliseconds. Clients
+/// time out after four seconds, and the remaining local work may take two.
 const ASK_BEFORE_MS: u64 = 1_500;
-/// An agent whose cell is changing asks again after this, in milliseconds.
+/// Retry hint for an agent whose home cell is changing, in milliseconds.
 const MOVING_MS: u64 = 250;
 
 impl CellOwner {
-    /// Gives the customers of a region to another cell, or tells it who has something open here of those that had another cell since.
-    /// Said again it does the same again, without harm.
+    /// Hands the customers of a region over to another cell. Idempotent.
+    ///
+    /// If `earlier` is set, the region has since belonged to a cell that was abandoned. This cell
+    /// then sends only the customers who still have an open conversation here, and does not mark
+    /// the list as complete.
     pub(super) async fn give_region(&self, asked: &GiveRegionRequest) -> CallAnswer {
         let region: SiteId = match asked.region.parse() {
             Ok(region) => region,
-            Err(_) => return Err(internal("a region without a name is to be given")),
+            Err(_) => return Err(internal("the region to migrate has an invalid name")),
         };
         let to = CellId(asked.to);
         self.check_takes(to)?;
         self.done(Command::GiveRegion(region.clone())).await?;
-        // Nothing begins here any more: the list only gets shorter.
+        // No new conversations of the region start here from now on, so the list can only shrink.
         let busy = self.busy_customers(&region, asked);
         let parts = busy.chunks(CUSTOMERS_MAX).map(<[_]>::to_vec);
         let telling = parts.map(|customers| self.tell(to, &region, customers, false));
@@ -53,17 +59,19 @@ impl CellOwner {
         Ok(Response::GiveRegion(GiveRegionResponse {}))
     }
 
-    /// Refuses what comes late: the region would be let go for a cell that was given up, and begin nowhere.
+    /// Refuses a migration to an unknown cell. A delayed request could otherwise hand the region to
+    /// an abandoned cell, leaving no cell to serve it.
     fn check_takes(&self, to: CellId) -> Result<(), Refusal> {
         let mut others = self.others.iter();
         if others.any(|others| others.homes.all_cells().contains(&to)) {
             return Ok(());
         }
-        let message = format!("cell {to} takes no region: it is gone, or not known here yet");
+        let message = format!("cannot migrate a region to cell {to}: the cell was abandoned or is not known to this node yet");
         Err(refusal(ErrorReason::WrongState, message))
     }
 
-    /// Customers of a region who may have something open here, or an answer to ask for again, as far as the other cell lacks them.
+    /// Returns the region's customers that the target cell must know about: those who may have an
+    /// open conversation here or may still retry a request.
     fn busy_customers(
         &self,
         region: &SiteId,
@@ -71,7 +79,7 @@ impl CellOwner {
     ) -> Vec<(AccountId, CustomerKey)> {
         let view = self.handle.view();
         let parts = view.with(|cell, _| cell.state().customer_parts());
-        // One part for each look: entries wait for whoever reads.
+        // Read one partition at a time, because a reader blocks log entries from being applied.
         let of_part = |part| {
             view.with(|cell, _| match asked.earlier {
                 true => cell.state().open_customers(part, region),
@@ -100,23 +108,25 @@ impl CellOwner {
 
     async fn ask_cell(&self, asked: Asked<'_>, request: Request) -> CallAnswer {
         let others = self.others.as_ref();
-        let others = others.ok_or_else(|| internal("there is no other cell"))?;
+        let others = others.ok_or_else(|| internal("cannot call another cell because no peer cells are configured"))?;
         others.ask(asked, request).await
     }
 
-    /// Takes the customers of a region, or those of them who may have something open elsewhere.
+    /// Takes over a region, or records a chunk of its customers who may have an open conversation
+    /// in the source cell.
     pub(super) async fn take_region(&self, said: &pb::store::v1::TakeRegion) -> CallAnswer {
         let taken = moves::take_region(said).map_err(unreadable)?;
         self.done(Command::TakeRegion(taken.into())).await?;
         Ok(Response::TakeRegion(TakeRegionResponse {}))
     }
 
-    /// Lets agents go who are free; says who is gone.
+    /// Releases those of the listed agents who have no work, and returns all that have left this
+    /// cell.
     pub(super) async fn give_agents(&self, asked: &pb::store::v1::GiveAgents) -> CallAnswer {
         let asked = moves::give_agents(asked).map_err(unreadable)?;
         self.check_serves()?;
         let view = self.handle.view();
-        // Most are at work for hours: that costs no entry.
+        // Most agents stay busy for hours, so propose a log entry only if some can be released.
         let go = view.with(|cell, _| cell.state().may_go(&asked.agents));
         if !go.is_empty() {
             self.done(Command::GiveAgents(GiveAgents { agents: go }))
@@ -132,10 +142,12 @@ impl CellOwner {
         Ok(Response::GiveAgents(GiveAgentsResponse { agents: gone }))
     }
 
-    /// The seat under which an agent logs in here.
+    /// Returns the log index of the placement that authorizes the agent to log in to this cell.
     ///
     /// # Errors
-    /// When the agent belongs to another cell, as far as is known here.
+    ///
+    /// Returns a refusal with a retry hint if, as far as this node knows, the agent belongs to
+    /// another cell.
     pub(super) fn seat_of(&self, agent: &AgentId) -> Result<LogIndex, Refusal> {
         let Some(others) = &self.others else {
             return Ok(LogIndex(0));
@@ -151,8 +163,11 @@ impl CellOwner {
         ))
     }
 
-    /// Asks the cell that had a customer before, if something may be open there, and breaks off with its answer. Goes on
-    /// with its name if nothing is.
+    /// Forwards an `Open` request to the customer's previous cell, if a conversation may still be
+    /// open there.
+    ///
+    /// Returns `Break` with that cell's response if it has the conversation. Otherwise returns
+    /// `Continue`, with the previous cell's ID if it was queried.
     pub(super) async fn ask_before(
         &self,
         request: &OpenRequest,
@@ -174,13 +189,14 @@ impl CellOwner {
         };
         match self.ask_cell(cell, Request::Open(request.clone())).await {
             Ok(Response::Open(opened)) => Ok(ControlFlow::Break(opened)),
-            Ok(_) => Err(internal("an open was answered as another call")),
-            // Nothing is open there, or the cell is gone for good with all that was.
+            Ok(_) => Err(internal("the previous cell's response to Open has the wrong type")),
+            // The previous cell has no open conversation, or it was abandoned along with its data.
             Err(refusal) => match refusal.reason() {
                 ErrorReason::BucketElsewhere | ErrorReason::ConversationLost => {
                     Ok(ControlFlow::Continue(Some(before)))
                 }
-                // Of this cell that would be wrong: the edge would look for another leader of it until its time is over.
+                // The edge would attribute these reasons to this cell and keep looking for its
+                // leader until the deadline.
                 ErrorReason::NotLeader | ErrorReason::ClusterForming => {
                     Err(self.out_of_reach(before))
                 }
@@ -191,14 +207,17 @@ impl CellOwner {
 
     fn out_of_reach(&self, before: CellId) -> Refusal {
         let name = self.name_of(before);
-        let message = format!("{name}, where the customer may have something open, has no leader");
+        let message = format!("the customer may have an open conversation in cell {name}, which has no leader; retry \
+         after a short delay");
         refusal(ErrorReason::QuorumLost, message)
             .with("cell", name)
             .retry(limits::RETRY_QUORUM_MS)
     }
 
-    /// Whether an `open` finds or begins something here. Else it is refused, and nothing need be looked up for it: as a rule the
-    /// customer's new cell asks, and waits.
+    /// Returns true if an `Open` request would find or create a conversation in this cell.
+    ///
+    /// Otherwise the request will be refused and intake lookups can be skipped. Such a request
+    /// usually comes from the customer's new cell, which is waiting for the response.
     pub(super) fn is_home_of(&self, open: &Open) -> bool {
         self.handle.view().with(|cell, _| {
             let state = cell.state();

@@ -1,4 +1,4 @@
-//! Claims about customers whose cell has changed, and who may have something open in the one before.
+//! Tests for migrated customers who may still have an open conversation in their previous cell.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::one_node::{CELL, Node};
 use crate::edge::OneCell;
 use crate::errors::{internal, not_leader};
 
-/// The time that a client of the SDK gives one attempt, less what the edge keeps for the answer.
+/// The SDK's timeout for one attempt minus the edge's deadline margin, in milliseconds.
 const ATTEMPT_MS: u64 = 3_500;
 
-/// Another cell, which has lost its leader: whoever asks waits for one as long as that may take.
+/// A peer cell without a leader. Every call waits until its deadline and then fails.
 struct Leaderless;
 
 #[async_trait::async_trait]
@@ -33,20 +33,20 @@ impl Door for Leaderless {
     }
 
     async fn open(&self, _first: ForwardUp) -> Result<Opened, Refusal> {
-        Err(internal("there are no streams"))
+        Err(internal("this fake does not support streams"))
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_may_have_something_open_in_a_cell_without_leader_is_told_so_within_one_attempt() {
+async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
     let mut node = Node::start().await;
     let (account, customer) = ("web-cn", "li");
     let taken = TakeRegion {
-        region: "fra".parse().expect("a name"),
+        region: "fra".parse().expect("valid name"),
         from: CellId(2),
         customers: vec![(
-            account.parse().expect("a name"),
-            customer.parse().expect("a name"),
+            account.parse().expect("valid name"),
+            customer.parse().expect("valid name"),
         )],
         whole: true,
     };
@@ -54,7 +54,7 @@ async fn who_may_have_something_open_in_a_cell_without_leader_is_told_so_within_
         Command::RaiseVersion(NEWEST_VERSION),
         Command::TakeRegion(Arc::new(taken)),
     ] {
-        node.owner.handle.act(command).await.expect("it is done");
+        node.owner.handle.act(command).await.expect("the command succeeds");
     }
     node.owner = node
         .owner
@@ -74,8 +74,8 @@ async fn who_may_have_something_open_in_a_cell_without_leader_is_told_so_within_
         ..ForwardCall::default()
     };
     let begun = Instant::now();
-    let refused = node.owner.call(call).await.expect_err("nobody knows");
+    let refused = node.owner.call(call).await.expect_err("the previous cell has no leader");
     assert_eq!(refused.reason(), ErrorReason::QuorumLost, "{refused:?}");
-    assert!(refused.retry_after_ms > 0, "certainly not done");
+    assert!(refused.retry_after_ms > 0, "the refusal has a retry hint");
     assert!(begun.elapsed() <= Duration::from_millis(ATTEMPT_MS / 2));
 }

@@ -1,6 +1,8 @@
-//! Work that is passed on by name to an agent whom another cell answers for.
-//! Promise: that cell is asked before anything is proposed; what was answered before is answered the same without it.
-//! Not here: how the agent then gets it (`domain::cell::across`, `router`).
+//! Transfers and assignments that name an agent whose home is another cell.
+//!
+//! The agent's home cell is consulted before anything is proposed. A retry of a request that was
+//! already processed skips this check and gets its original result. `router` and `acd::cross_cell`
+//! then deliver the conversation to the agent.
 
 use conversation::ActError;
 use domain::cell::command::{AgentTarget, Assign, Command, Target, Transfer};
@@ -16,21 +18,21 @@ use super::CellOwner;
 use super::others::Asked;
 use crate::errors::{act_error, domain as refused_by_domain, internal};
 
-/// How long an agent's cell may take to say whether the agent can have a conversation, in milliseconds: clients take an act
-/// that is not answered within four seconds for lost.
+/// Timeout for checking with an agent's home cell whether the agent can take a conversation, in
+/// milliseconds. Clients time out after four seconds.
 const PASS_TO_MS: u64 = 2_000;
 
-/// Why an act was not done.
+/// Why an action failed.
 #[derive(Debug)]
 pub(crate) enum Failed {
-    /// The cell has refused it, or has not answered.
+    /// This cell refused the action or did not confirm it.
     Here(ActError),
-    /// The agent's cell has refused it, and nothing was proposed.
+    /// The check with the agent's home cell failed, so nothing was proposed.
     There(Refusal),
 }
 
 impl Failed {
-    /// What the client is told.
+    /// Converts the failure into the refusal that the client receives.
     pub(crate) fn refusal(self) -> Refusal {
         match self {
             Self::Here(error) => act_error(&error),
@@ -38,13 +40,13 @@ impl Failed {
         }
     }
 
-    /// Whether it was certainly not done.
+    /// Returns true if the action was definitely not applied.
     pub(crate) fn is_certain(&self) -> bool {
         matches!(self, Self::Here(ActError::Refused(_)) | Self::There(_))
     }
 }
 
-/// The agent whom an act names, and for what.
+/// Returns the conversation and target agent of a direct transfer or an assignment.
 fn named(command: &mut Command) -> Option<(ConversationId, &mut AgentTarget)> {
     match command {
         Command::Transfer(Transfer {
@@ -60,14 +62,15 @@ fn named(command: &mut Command) -> Option<(ConversationId, &mut AgentTarget)> {
 }
 
 impl CellOwner {
-    /// The other cell that answers for the agent whom an act names.
+    /// Returns the home cell of the command's target agent, if it is not this cell.
     pub(super) fn answers_elsewhere(&self, command: &mut Command) -> Option<CellId> {
         let (_, to) = named(command)?;
         let home = self.cell_of(&to.agent);
         (home != self.cell).then_some(home)
     }
 
-    /// Does an act, once the cell of the agent whom it names has said that the agent can have the work.
+    /// Executes a command. If it targets a remote agent, first checks with the agent's home cell
+    /// that the agent can take the conversation.
     pub(super) async fn perform(&self, mut command: Command) -> Result<Done, Failed> {
         if let Some(home) = self.answers_elsewhere(&mut command) {
             self.ask_home(home, &mut command).await?;
@@ -77,7 +80,8 @@ impl CellOwner {
 
     async fn ask_home(&self, home: CellId, command: &mut Command) -> Result<(), Failed> {
         let view = self.handle.view();
-        // The agent may be busy with this very work by now.
+        // On a retry, the agent may already be busy with this same conversation, so the check must
+        // be skipped.
         let answered_before = view.with(|cell, _| cell.state().was_asked(command));
         let (Some(others), Some((conversation, to))) = (&self.others, named(command)) else {
             return Ok(());
@@ -87,7 +91,7 @@ impl CellOwner {
             let found = cell.state().conversation(conversation)?;
             Some((found.queue.to_string(), found.channel.to_string()))
         });
-        // What is not there is refused by the cell itself.
+        // If the conversation does not exist, let the ACD refuse the command.
         let Some((queue, channel)) = found.filter(|_| !answered_before) else {
             return Ok(());
         };
@@ -104,14 +108,14 @@ impl CellOwner {
         answer.map(drop).map_err(Failed::There)
     }
 
-    /// Whether an agent of this cell can have work of another one.
+    /// Checks, on behalf of another cell, whether an agent of this cell can take a conversation.
     pub(super) fn pass_to(&self, asked: &PassToRequest) -> Result<Response, Refusal> {
         self.check_serves()?;
         let to = asked.to.as_ref().map(agent_target);
         let (Some(Ok(to)), Ok(queue), Ok(channel)) =
             (to, asked.queue.parse(), asked.channel.parse())
         else {
-            return Err(internal("another cell has passed on something unreadable"));
+            return Err(internal("failed to decode a transfer check from another cell"));
         };
         let view = self.handle.view();
         let may = view.with(|cell, _| cell.state().check_may_pass_to(&to, &queue, &channel));

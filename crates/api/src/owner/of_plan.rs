@@ -1,6 +1,6 @@
-//! What is made of the floor plan in force.
-//! Promise: made once for each version, by whoever asks first.
-//! Not here: what it is (`hours`, `words`).
+//! Caches a value derived from the active routing configuration.
+//!
+//! The value is computed once per version, on first use. Used by `opening_hours` and `classify`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,7 +8,7 @@ use domain::cell::State;
 use domain::ids::PlanVersion;
 use domain::plan::FloorPlan;
 
-/// Something that follows from the plan alone. Clones are handed out, so they are to be cheap.
+/// A cached value that depends only on the routing configuration. `T` should be cheap to clone.
 pub(super) struct OfPlan<T>(Mutex<Option<(PlanVersion, T)>>);
 
 impl<T> Default for OfPlan<T> {
@@ -18,7 +18,8 @@ impl<T> Default for OfPlan<T> {
 }
 
 impl<T: Clone> OfPlan<T> {
-    /// What was made of the plan in force, or is made now; `None` before the first plan.
+    /// Returns the value for the active routing configuration, calling `make` if it is not cached.
+    /// Returns `None` if there is no configuration yet.
     pub(super) fn get(&self, state: &State, make: impl FnOnce(&Arc<FloorPlan>) -> T) -> Option<T> {
         let (plan, version) = (state.plan()?, state.meta().plan);
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,6 @@
-//! A cell on one node for tests: what is proposed is committed at once.
-//! Promise: the real machine, actors and owner; no network, no disk.
-//! Not here: consensus.
+//! A single-node cell for tests, in which proposals commit immediately.
+//!
+//! It runs the real ACD, actors and leader handlers, without consensus, network or disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -22,15 +22,15 @@ use tokio::sync::watch;
 
 use super::CellOwner;
 
-/// The only cell.
+/// The ID of the test cell.
 pub(crate) const CELL: CellId = CellId(1);
 
-/// A group of one replica that is its own quorum.
+/// A Raft group stand-in with a single replica.
 struct OneNode {
     replica: Mutex<(CellReplica, u64)>,
     leadership: watch::Sender<Leadership>,
     applied: watch::Sender<u64>,
-    /// While it is closed what is committed is not answered.
+    /// While this is false, proposals commit but their responses are withheld.
     gate: watch::Sender<bool>,
 }
 
@@ -38,7 +38,7 @@ struct OneNode {
 impl Group<Reply> for OneNode {
     async fn propose(&self, term: u64, payload: Bytes) -> Result<Committed<Reply>, ProposeError> {
         let committed = {
-            let mut locked = self.replica.lock().expect("no panic");
+            let mut locked = self.replica.lock().expect("lock is not poisoned");
             let (replica, last) = &mut *locked;
             *last += 1;
             let reply = replica.apply(Position { index: *last, term }, &payload);
@@ -51,7 +51,7 @@ impl Group<Reply> for OneNode {
         };
         let mut gate = self.gate.subscribe();
         let opened = gate.wait_for(|open| *open).await;
-        opened.expect("the group is there");
+        opened.expect("the group is alive");
         Ok(committed)
     }
 
@@ -105,11 +105,12 @@ fn queue_plan() -> QueuePlan {
     }
 }
 
-/// One site, queue `help`, channel `web` with account `web-cn`, agents ana and bo.
+/// Returns a routing configuration with one site, queue `help`, channel `web` with account
+/// `web-cn`, and agents ana and bo.
 fn plan() -> FloorPlan {
-    let fra = SiteId::new("fra").expect("a name");
-    let help = QueueId::new("help").expect("a name");
-    let web = ChannelId::new("web").expect("a name");
+    let fra = SiteId::new("fra").expect("valid name");
+    let help = QueueId::new("help").expect("valid name");
+    let web = ChannelId::new("web").expect("valid name");
     let agent = |name: &str| AgentPlan {
         display_name: name.to_uppercase(),
         site: fra.clone(),
@@ -131,7 +132,7 @@ fn plan() -> FloorPlan {
         residency: domain::plan::Residency::default(),
     };
     FloorPlan {
-        tenant: TenantId::new("default").expect("a name"),
+        tenant: TenantId::new("default").expect("valid name"),
         sites: BTreeMap::from([(
             fra.clone(),
             SitePlan {
@@ -144,14 +145,14 @@ fn plan() -> FloorPlan {
         skills: BTreeMap::new(),
         languages: BTreeMap::new(),
         channels: BTreeMap::from([(web, ChannelPlan::WEB)]),
-        accounts: BTreeMap::from([(AccountId::new("web-cn").expect("a name"), account)]),
+        accounts: BTreeMap::from([(AccountId::new("web-cn").expect("valid name"), account)]),
         intake: Vec::new(),
         hours: BTreeMap::new(),
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
         queues: BTreeMap::from([(help, queue_plan())]),
         agents: ["ana", "bo"]
-            .map(|name| (AgentId::new(name).expect("a name"), agent(name)))
+            .map(|name| (AgentId::new(name).expect("valid name"), agent(name)))
             .into(),
         policy: FloorPolicy {
             customer_commands_max: 0,
@@ -160,10 +161,10 @@ fn plan() -> FloorPlan {
     }
 }
 
-/// A cell that serves, with its plan adopted.
+/// A running test cell that has adopted its routing configuration.
 pub(crate) struct Node {
     pub owner: CellOwner,
-    /// The wall clock, which stands still until it is moved.
+    /// The wall clock, which only moves when the test advances it.
     pub wall: ManualClock,
     group: Arc<OneNode>,
     _stop: StopSource,
@@ -175,7 +176,7 @@ impl Node {
         Self::start_with(|_| {}).await
     }
 
-    /// With another plan than [`plan`].
+    /// Starts a cell after applying `change` to the default routing configuration.
     pub(crate) async fn start_with(change: impl FnOnce(&mut FloorPlan)) -> Self {
         let mut planned = plan();
         change(&mut planned);
@@ -216,7 +217,7 @@ impl Node {
         task.detach();
         let mut applied = view.applied();
         while view.with(|cell, _| cell.state().plan().is_none()) {
-            applied.changed().await.expect("the replica is there");
+            applied.changed().await.expect("the replica is alive");
         }
         Self {
             owner: CellOwner::new(CELL, handle),
@@ -227,12 +228,12 @@ impl Node {
         }
     }
 
-    /// Whether what is committed is answered.
+    /// Releases (`true`) or withholds (`false`) the responses to committed proposals.
     pub(crate) fn answers(&self, open: bool) {
         self.group.gate.send_replace(open);
     }
 
-    /// Another node leads from now on.
+    /// Makes another node the leader.
     pub(crate) fn follow(&self) {
         self.group.leadership.send_replace(Leadership {
             term: 2,

@@ -1,6 +1,7 @@
-//! The cells beside one, as its leader asks them.
-//! Promise: whatever is asked, it is asked in one way; the leader of the other cell answers, wherever it is.
-//! Not here: what is asked (`moves`, `named`, `staffed`), what the router says by itself (`router`).
+//! Calls from a cell's leader to the leaders of other cells.
+//!
+//! All such calls from the request handlers (`migration`, `direct_transfer` and `remote_staffing`)
+//! go through this module. `router` makes its own calls.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,28 +13,28 @@ use ports::{CallAnswer, Door};
 use super::staffed::Staffed;
 use crate::edge::Homes;
 
-/// The cells beside one.
+/// A client for the other cells in the cluster.
 #[derive(Clone)]
 pub(crate) struct Others {
     pub(crate) homes: Arc<dyn Homes>,
     pub(crate) door: Arc<dyn Door>,
-    /// Of which queues it was heard a moment ago whether somebody of another cell is at work for them.
+    /// A short-lived cache of which queues are staffed in other cells.
     pub(crate) staffed: Arc<Mutex<Staffed>>,
 }
 
-/// Whom a cell asks, and how.
+/// The target and options of a call to another cell.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Asked<'a> {
-    /// The other cell.
+    /// The cell to call.
     pub(super) cell: CellId,
-    /// The site of the client for whom it is asked; empty where it is asked for none.
+    /// The site of the client that the call is made for, or empty if there is no client.
     pub(super) site: &'a str,
-    /// How long it may take to answer, in milliseconds; 0 for as long as any call.
+    /// The timeout in milliseconds, or 0 for the default.
     pub(super) within_ms: u64,
 }
 
 impl Asked<'_> {
-    /// A cell that may take its time, and is asked for no client.
+    /// Targets `cell` with the default timeout and no client site.
     pub(super) fn cell(cell: CellId) -> Self {
         Self {
             cell,
@@ -44,7 +45,7 @@ impl Asked<'_> {
 }
 
 impl Others {
-    /// What the leader of another cell answers.
+    /// Sends a request to the leader of another cell and returns its response.
     pub(super) async fn ask(&self, asked: Asked<'_>, request: Request) -> CallAnswer {
         let call = ForwardCall {
             group: asked.cell.0,

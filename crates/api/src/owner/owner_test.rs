@@ -1,4 +1,4 @@
-//! Claims about calls and customers' streams at the owner of a cell, through the door.
+//! Tests for unary calls and customer streams on the leader of a cell.
 
 use pb::api::v1::attach_response::Response as Told;
 use pb::api::v1::*;
@@ -12,7 +12,7 @@ use super::one_node::Node;
 use crate::limits;
 
 #[tokio::test(start_paused = true)]
-async fn a_message_is_stored_once_and_its_id_answers_the_same_again() {
+async fn send_is_idempotent_by_request_id() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let first = sent(&node, &id, "r1", "one").await.expect("stored");
@@ -28,7 +28,7 @@ async fn a_message_is_stored_once_and_its_id_answers_the_same_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_finds_the_open_conversation_and_an_unknown_queue_is_refused() {
+async fn open_returns_existing_conversation_and_refuses_unknown_queue() {
     let node = Node::start().await;
     let first = opened(&node, "o1", "li", "hello").await;
     let second = opened(&node, "o2", "li", "again").await;
@@ -51,7 +51,7 @@ async fn an_open_finds_the_open_conversation_and_an_unknown_queue_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transcript_is_paged_and_a_cursor_from_the_future_refused() {
+async fn transcript_is_paginated_and_future_cursor_is_refused() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "one").await.conversation_id;
     for n in 2..=5 {
@@ -102,7 +102,7 @@ async fn a_transcript_is_paged_and_a_cursor_from_the_future_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_says_welcome_then_the_backlog_then_what_is_sent_in_order() {
+async fn stream_sends_welcome_then_backlog_then_new_items_in_order() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
@@ -138,7 +138,7 @@ async fn a_stream_says_welcome_then_the_backlog_then_what_is_sent_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_writes_more_often_than_it_may_is_not_read_for_a_while() {
+async fn rate_limited_client_is_not_read_for_a_while() {
     let node = Node::start_with(|plan| plan.policy.customer_commands_max = 4).await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
@@ -158,12 +158,12 @@ async fn a_client_that_writes_more_often_than_it_may_is_not_read_for_a_while() {
             _ => {}
         }
     }
-    assert!(refused > 0, "the limit holds");
+    assert!(refused > 0, "the rate limit applies");
     assert!(
         refused <= limits::STREAM_ACTS_MAX,
         "{refused} were read and refused"
     );
-    // Later all of it is answered: nothing that was written is passed over.
+    // Eventually every message gets a response; none is skipped.
     while refused + seen < asked {
         match told(&mut stream).await {
             Told::Refused(_) => refused += 1,
@@ -174,7 +174,7 @@ async fn a_client_that_writes_more_often_than_it_may_is_not_read_for_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_resumes_from_its_cursor_with_neither_gap_nor_repeat() {
+async fn stream_resumes_from_cursor_without_gaps_or_duplicates() {
     let node = Node::start().await;
     let opening = opened(&node, "o1", "li", "hello").await;
     let id = opening.conversation_id;
@@ -191,7 +191,7 @@ async fn a_stream_resumes_from_its_cursor_with_neither_gap_nor_repeat() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_stops_is_answered_and_the_stream_ends_quietly() {
+async fn half_closed_stream_gets_responses_then_ends_cleanly() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
@@ -199,18 +199,18 @@ async fn a_client_that_stops_is_answered_and_the_stream_ends_quietly() {
     stream
         .up
         .try_send(StreamUp::Stop { our_fault: false })
-        .expect("room");
+        .expect("has capacity");
     until!(told(&mut stream), Told::Sent(sent) => assert_eq!(sent.request_id, "r1"));
     while let Some(message) = timeout(PATIENCE, stream.down.recv())
         .await
-        .expect("in time")
+        .expect("no timeout")
     {
         assert!(matches!(message, StreamDown::Message(_)), "no failure");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_listing_goes_on_where_its_page_ended() {
+async fn listing_resumes_from_page_token() {
     let node = Node::start().await;
     for n in 1..=5 {
         opened(&node, &format!("o{n}"), &format!("customer-{n}"), "hello").await;
@@ -242,7 +242,7 @@ async fn a_listing_goes_on_where_its_page_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_listing_that_looks_at_more_than_one_look_may_see_shows_all_and_each_once() {
+async fn listing_larger_than_one_scan_batch_returns_each_row_once() {
     let node = Node::start_with(|plan| {
         for queue in plan.queues.values_mut() {
             queue.waiting_max = 10_000;
@@ -276,7 +276,7 @@ async fn a_listing_that_looks_at_more_than_one_look_may_see_shows_all_and_each_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_goes_away_answers_what_it_has_committed_before_the_stream_ends() {
+async fn deposed_leader_acknowledges_committed_messages_before_ending_stream() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "anna", "").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
@@ -285,7 +285,8 @@ async fn a_leader_that_goes_away_answers_what_it_has_committed_before_the_stream
     until!(told(&mut stream), Told::Item(Item { content: Some(item::Content::Message(said)), .. })
         if said.text == "is anybody there?");
     node.follow();
-    // All tasks run in turn here: the conversation's actor has let go of the stream after these.
+    // The runtime is single-threaded, so the conversation actor has dropped the stream after these
+    // yields.
     while node.owner.handle.serves() {
         tokio::task::yield_now().await;
     }
@@ -303,7 +304,7 @@ async fn a_leader_that_goes_away_answers_what_it_has_committed_before_the_stream
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_listing_by_an_unknown_queue_or_agent_says_so() {
+async fn listing_by_unknown_queue_or_agent_is_not_found() {
     let node = Node::start().await;
     let of_queue = ListConversationsRequest {
         queue: "nowhere".into(),

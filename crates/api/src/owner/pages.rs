@@ -1,37 +1,39 @@
-//! Page tokens: where a listing goes on.
-//! Promise: a token names a place, not a page: what came or went meanwhile moves nothing else.
-//! Not here: the listings (`lists`).
+//! Page tokens for the listings in `lists` and `archive`.
+//!
+//! A token encodes a sort key rather than an offset, so rows that are added or removed between
+//! requests do not shift other rows.
 
 use pb::api::v1::Refusal;
 
 use crate::errors::field_invalid;
 
-/// Where a conversation stands in a listing; lower is earlier.
+/// The sort key of a conversation in a listing. Lower keys come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Waiting ones come before those that do not wait.
+    /// The primary sort key: queued conversations come before all others.
     pub group: u64,
-    /// The time that orders the group, turned so that lower is earlier.
+    /// The timestamp that orders rows within a group, inverted where newer rows come first.
     pub time: u64,
-    /// The conversation's log index settles ties.
+    /// The conversation's log index, which breaks ties.
     pub index: u64,
 }
 
 impl Place {
-    /// The token of the page after this place.
+    /// Returns the page token that resumes after this key.
     pub fn token(self) -> String {
         format!("{:x}.{:x}.{:x}", self.group, self.time, self.index)
     }
 
-    /// Reads a token; none for the first page.
+    /// Parses a page token. Returns `None` for an empty token, which requests the first page.
     ///
     /// # Errors
-    /// `FIELD_INVALID` for what no listing gave out.
+    ///
+    /// Returns `FIELD_INVALID` if the token is malformed.
     pub fn of(token: &str) -> Result<Option<Self>, Refusal> {
         if token.is_empty() {
             return Ok(None);
         }
-        let bad = || field_invalid("page_token", "was not given out by a listing");
+        let bad = || field_invalid("page_token", "is not valid; pass the next_page_token of the previous response, or leave it empty");
         let mut numbers = token
             .splitn(3, '.')
             .map(|part| u64::from_str_radix(part, 16));
@@ -49,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_names_its_place_and_anything_else_is_refused() {
+    fn token_round_trips_and_malformed_tokens_are_refused() {
         let place = Place {
             group: 1,
             time: u64::MAX,

@@ -1,6 +1,8 @@
-//! Customers who come back: who served them last, and may do so again, and what they came for before.
-//! Promise: asked only where the queue lets returning customers wait for that agent; a hint that holds up nobody for long.
-//! Not here: whether and how long the customer waits (`domain`).
+//! Looks up a returning customer's last agent and recent conversations.
+//!
+//! The last agent is looked up only for queues with last-agent routing. The results are best-effort
+//! hints and never delay a customer for long. The ACD decides whether and how long the customer
+//! waits for that agent.
 
 use domain::cell::command::Open;
 use domain::ids::{AgentId, CellId};
@@ -9,7 +11,8 @@ use router::words::Earlier;
 use super::CellOwner;
 
 impl CellOwner {
-    /// The agent whom a new conversation may wait for: logged in here, or of another cell, which is asked.
+    /// Returns the agent who last served the customer, if the queue uses last-agent routing. The
+    /// agent must be logged in to this cell or belong to another cell, which is checked later.
     pub(super) async fn served_before(&self, open: &Open) -> Option<AgentId> {
         let within_ms = self.handle.view().with(|cell, _| {
             let state = cell.state();
@@ -27,13 +30,14 @@ impl CellOwner {
         (is_here || self.cell_of(&agent) != self.cell).then_some(agent)
     }
 
-    /// The customer's last conversations that ended within this time, with how long ago that is. Only a hint, as above.
+    /// Returns the customer's conversations that ended in the last `within_ms` milliseconds, with
+    /// their topics and ages. The result is best-effort.
     pub(super) async fn earlier(&self, open: &Open, within_ms: u64) -> Vec<Earlier> {
         let now_ms = self.handle.env().clock.now_ms();
         let customer = (&open.account, &open.customer);
         let from_ms = now_ms.saturating_sub(within_ms);
         let found = self.handle.lately(customer, from_ms).await.into_iter();
-        // The one that the customer has open is no earlier one.
+        // Exclude the customer's current conversation.
         let found = found.filter(|past| past.phase.is_over());
         found
             .map(|past| Earlier {
@@ -43,7 +47,7 @@ impl CellOwner {
             .collect()
     }
 
-    /// The cell that answers for an agent.
+    /// Returns an agent's home cell.
     pub(super) fn cell_of(&self, agent: &AgentId) -> CellId {
         let others = self.others.as_ref();
         others.map_or(self.cell, |others| others.homes.of_agent(agent.as_str()))

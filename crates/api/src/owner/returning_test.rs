@@ -1,4 +1,4 @@
-//! Claims about customers who come back, at the owner of a cell.
+//! Tests for last-agent routing on the leader of a cell.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use pb::raft::v1::forward_call::Request as Call;
 use super::clients::*;
 use super::one_node::Node;
 
-/// Who comes back within an hour waits half a minute for the agent of the last time.
+/// A customer who returns within an hour waits up to 30 seconds for their last agent.
 const STICKY: Sticky = Sticky {
     within_ms: 3_600_000,
     wait_ms: 30_000,
@@ -24,7 +24,7 @@ fn id_of(offer: Offer) -> String {
     offer.conversation.expect("a summary").conversation_id
 }
 
-/// Ana has served li; bo has been idle for longer by now.
+/// Sets up a cell in which ana has served li, and bo has been idle longer than ana.
 async fn served_by_ana(node: &Node) -> (Seat, Seat) {
     let mut ana = Seat::take(node, "ana", "device-ana").await;
     let first = opened(node, "o1", "li", "hello").await;
@@ -39,12 +39,12 @@ async fn served_by_ana(node: &Node) -> (Seat, Seat) {
         staff: "mia".into(),
         reason: "solved".into(),
     });
-    node.ask(end).await.expect("it is open");
+    node.ask(end).await.expect("the conversation is open");
     (ana, bo)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_comes_back_to_the_agent_who_served_them_within_the_time_that_the_queue_names() {
+async fn returning_customer_is_routed_to_last_agent() {
     let node = Node::start_with(|plan| {
         for queue in plan.queues.values_mut() {
             queue.wrap_up = WrapUpMode::OnRequest;
@@ -57,19 +57,19 @@ async fn a_customer_comes_back_to_the_agent_who_served_them_within_the_time_that
     let offer = until!(ana.next(), Worked::Offer(offer) => offer);
     assert_eq!(id_of(offer), again.conversation_id);
 
-    // Bo has been idle for longer and gets whom nobody knows.
+    // Bo has been idle longer, so bo gets the new customer.
     let new = opened(&node, "o3", "max", "hello").await;
     let offer = until!(bo.next(), Worked::Offer(offer) => offer);
     assert_eq!(id_of(offer), new.conversation_id);
 }
 
-/// Who writes of a refund goes to a queue of its own, where alone returning customers wait for the agent who knows them.
+/// Routes messages about refunds to a separate queue, the only one with last-agent routing.
 fn refunds_know_whom_they_serve(plan: &mut FloorPlan) {
-    let help = plan.queues.values_mut().next().expect("is there");
+    let help = plan.queues.values_mut().next().expect("exists");
     help.wrap_up = WrapUpMode::OnRequest;
     let mut rules = help.clone();
     rules.sticky = Some(STICKY);
-    let refunds: QueueId = "refunds".parse().expect("a name");
+    let refunds: QueueId = "refunds".parse().expect("valid name");
     plan.queues.insert(refunds.clone(), rules);
     let words = WordRule {
         keywords: vec!["refund*".into()],
@@ -82,17 +82,17 @@ fn refunds_know_whom_they_serve(plan: &mut FloorPlan) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_back_without_a_word_gets_the_agent_of_the_last_time_with_the_first_one() {
+async fn reclassified_conversation_is_routed_to_last_agent() {
     let node = Node::start_with(refunds_know_whom_they_serve).await;
     let raise = Command::RaiseVersion(RETURNS_SINCE);
-    node.owner.handle.act(raise).await.expect("it is raised");
+    node.owner.handle.act(raise).await.expect("the version is raised");
     let (mut ana, mut bo) = served_by_ana(&node).await;
     let again = opened(&node, "o2", "li", "").await;
     let offer = until!(bo.next(), Worked::Offer(offer) => offer);
     assert_eq!(id_of(offer), again.conversation_id);
     sent(&node, &again.conversation_id, "m1", "I want a refund")
         .await
-        .expect("it is open");
+        .expect("the conversation is open");
     let offer = until!(ana.next(), Worked::Offer(offer) => offer);
     assert_eq!(id_of(offer), again.conversation_id);
 }

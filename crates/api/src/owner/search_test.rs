@@ -1,4 +1,4 @@
-//! Claims about the search for ended conversations, through the door of a cell.
+//! Tests for searching ended conversations on the leader of a cell.
 
 use pb::api::v1::*;
 use pb::raft::v1::forward_answer::Response as Answer;
@@ -14,7 +14,7 @@ async fn found(node: &Node, search: SearchArchiveRequest) -> SearchArchiveRespon
     }
 }
 
-/// Opens and ends a conversation of each customer, a second apart.
+/// Opens and ends one conversation per customer, one second apart.
 async fn ended(node: &Node, customers: &[&str]) -> Vec<String> {
     let mut ids = Vec::new();
     for customer in customers {
@@ -41,7 +41,7 @@ fn ids(found: &SearchArchiveResponse) -> Vec<&str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_just_ended_is_found_though_no_archive_has_it_yet() {
+async fn search_finds_ended_conversations_before_they_are_archived() {
     let node = Node::start().await;
     let ended = ended(&node, &["li", "bo", "cy"]).await;
     opened(&node, "o-open", "dan", "hello").await;
@@ -66,7 +66,7 @@ async fn what_has_just_ended_is_found_though_no_archive_has_it_yet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ended_conversation_says_when_it_was_opened_and_ended_and_is_found_by_it() {
+async fn search_returns_timestamps_and_filters_by_end_time() {
     let node = Node::start().await;
     ended(&node, &["li", "bo"]).await;
     let all = found(&node, SearchArchiveRequest::default()).await;

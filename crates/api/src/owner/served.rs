@@ -1,7 +1,11 @@
-//! A client's stream at the leader: what customers' and agents' streams have in common.
-//! Promise: it does only what its reader pulls: nothing is made ahead of a reader, and one that does not
-//! read sends nothing either; a stream that ends says why last; what is certain is answered before.
-//! Not here: what is said (`customer`, `desk`), moving it to another node (`node`).
+//! Drives a client stream on the leader. Shared by customer streams and agent streams.
+//!
+//! The stream does work only when polled, so a client that stops reading cannot send either
+//! (backpressure). When the stream ends, it first delivers all definite results and then the
+//! reason.
+//!
+//! `customer` and `agent_session` produce the messages, and the `forward` crate carries them
+//! between nodes.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -19,38 +23,40 @@ use super::named::Failed;
 use crate::errors::outcome_unknown;
 use crate::limits;
 
-/// Turns of a stream that says nothing, as with a flood of markers, before it lets others run: the lane's own
-/// budget for a task is 128.
+/// Maximum number of poll iterations without output, as in a flood of indicators, before the stream
+/// yields. The executor's own budget per task is 128.
 const TURNS_MAX: usize = 64;
 
-/// What is to be said next, in order. It is read empty before anything is added.
+/// The queue of outgoing messages. It is drained before more are added.
 pub(super) type Out = VecDeque<StreamDown>;
 
-/// One kind of stream.
+/// The leader behavior that differs between customer streams and agent streams.
 pub(super) trait Side: Send + Unpin + 'static {
-    /// What identifies an act to the client.
+    /// The value that identifies an action to the client.
     type About: Send + Unpin + 'static;
-    /// What the leader tells.
+    /// The type of event that the stream receives from the cell.
     type Event;
 
-    /// Says the next part of what was before the stream began; false once all of it is said.
+    /// Emits the next part of the backlog from before the stream opened. Returns false when none is
+    /// left.
     fn backlog(&mut self, out: &mut Out) -> bool;
-    /// The next event; none when the leader has ended the stream.
+    /// Polls for the next event. Returns `None` when the leader has ended the stream.
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Option<Self::Event>>;
-    /// Says what an event means.
+    /// Converts an event into outgoing messages.
     ///
     /// # Errors
-    /// Why the stream ends with it.
+    ///
+    /// Returns the refusal with which the stream must end.
     fn event(&mut self, event: Self::Event, out: &mut Out) -> Result<(), Refusal>;
-    /// Does what the client asks for.
+    /// Handles a request from the client.
     fn asked(&mut self, message: forward_up::Request, acts: &mut Acts<Self::About>, out: &mut Out);
-    /// Says what came of an act.
+    /// Emits the response to a completed action.
     fn answered(&mut self, answered: Answered<Self::About>, out: &mut Out);
-    /// Notes whose fault it is that the client is not served any more.
+    /// Records whether the server is at fault for the client's disconnection.
     fn blame(&mut self, our_fault: bool);
-    /// Why the leader has ended the stream.
+    /// Returns the reason why the leader ended the stream.
     fn why(&self) -> Refusal;
-    /// Says that the stream is over and everything on it was answered.
+    /// Returns the final message for a stream on which every request got a response.
     fn quiet() -> StreamDown;
 }
 
@@ -60,19 +66,19 @@ pub(super) fn timer(wait: Duration) -> Timer {
     Box::pin(sleep(wait))
 }
 
-/// How far the stream is.
+/// The lifecycle phase of a stream.
 enum Phase {
-    /// It is on.
+    /// The stream is open and reading client requests.
     On(Ups),
-    /// The client has ended its side; what is under way is answered until then.
+    /// The client has stopped sending. In-flight actions get responses until the timer fires.
     Stopping(Timer),
-    /// The leader has ended it; what becomes certain until then is said.
+    /// The leader has ended the stream. Definite results are delivered until the timer fires.
     Ending(Refusal, Timer),
-    /// Its last word is said.
+    /// The final message has been queued.
     Over,
 }
 
-/// What happens next.
+/// An event that the driver reacts to.
 enum Wake<S: Side> {
     Event(Option<S::Event>),
     Answered(Answered<S::About>),
@@ -80,7 +86,7 @@ enum Wake<S: Side> {
     Over(StreamDown),
 }
 
-/// A stream that is served as it is read.
+/// A response stream that does its work as it is polled.
 pub(super) struct Served<S: Side> {
     side: S,
     acts: Acts<S::About>,
@@ -89,7 +95,7 @@ pub(super) struct Served<S: Side> {
 }
 
 impl<S: Side> Served<S> {
-    /// A stream that begins with `first`.
+    /// Creates a stream that starts by sending the messages in `first`.
     pub(super) fn new(
         side: S,
         acts: Acts<S::About>,
@@ -133,7 +139,7 @@ impl<S: Side> Served<S> {
         }
     }
 
-    /// The client's next message, while there is room for what it asks.
+    /// Polls for the client's next message, if there is capacity for another action.
     fn poll_up(&mut self, context: &mut Context<'_>) -> Poll<Option<StreamUp>> {
         let Phase::On(ups) = &mut self.phase else {
             return Poll::Pending;
@@ -145,7 +151,7 @@ impl<S: Side> Served<S> {
     fn on(&mut self, wake: Wake<S>) {
         match wake {
             Wake::Event(Some(event)) => {
-                // What was done before is answered first.
+                // Deliver the results of earlier actions before the stream ends.
                 if let Err(refusal) = self.side.event(event, &mut self.out) {
                     self.phase = Phase::Ending(refusal, timer(limits::LAST_ANSWERS_WAIT));
                 }
@@ -197,7 +203,8 @@ impl<S: Side> Stream for Served<S> {
                 return Poll::Ready(None);
             }
             if this.side.backlog(&mut this.out) {
-                // Heard between two parts: a long backlog must not end the lease of whoever reads it.
+                // Read client messages between backlog parts, so that heartbeats get through and a
+                // long backlog does not expire the agent's lease.
                 if let Poll::Ready(up) = this.poll_up(context) {
                     this.on(Wake::Up(up));
                 }
@@ -213,7 +220,7 @@ impl<S: Side> Stream for Served<S> {
     }
 }
 
-/// However it goes: a stream that is dropped asks the client's side whose fault that is.
+/// If the stream is dropped while open, records whether the server caused the disconnect.
 impl<S: Side> Drop for Served<S> {
     fn drop(&mut self) {
         if let Phase::On(ups) = &self.phase {
@@ -222,7 +229,8 @@ impl<S: Side> Drop for Served<S> {
     }
 }
 
-/// Whether an outcome can be told: what is not known is asked again elsewhere under the same id.
+/// Returns true if an action definitely succeeded or was definitely refused. The client retries
+/// other actions on a new stream with the same request ID.
 fn is_certain<A>((_, outcome): &Answered<A>) -> bool {
     outcome.as_ref().map_or_else(Failed::is_certain, |_| true)
 }

@@ -1,4 +1,4 @@
-//! Claims about a stream that is served as it is read.
+//! Tests for the leader's stream driver.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,13 @@ use ports::ClientSide;
 use super::super::one_node::Node;
 use super::*;
 
-/// A side that says nothing and counts what it is asked for.
+/// A handler that sends no responses and counts the requests that it receives.
 #[derive(Default)]
 struct Silent {
     asked: usize,
     ended: bool,
     blamed: Arc<Mutex<Option<bool>>>,
-    /// Parts of the backlog that are left.
+    /// The number of backlog parts still to be sent.
     parts: usize,
 }
 
@@ -52,7 +52,7 @@ impl Side for Silent {
     fn answered(&mut self, _answered: Answered<()>, _out: &mut Out) {}
 
     fn blame(&mut self, our_fault: bool) {
-        *self.blamed.lock().expect("no panic") = Some(our_fault);
+        *self.blamed.lock().expect("lock is not poisoned") = Some(our_fault);
     }
 
     fn why(&self) -> Refusal {
@@ -71,7 +71,7 @@ fn welcome() -> StreamDown {
 }
 
 fn blamed(blamed: &Mutex<Option<bool>>) -> Option<bool> {
-    *blamed.lock().expect("no panic")
+    *blamed.lock().expect("lock is not poisoned")
 }
 
 fn marker() -> StreamUp {
@@ -81,7 +81,7 @@ fn marker() -> StreamUp {
     })))
 }
 
-/// A client that is cut off by us.
+/// A client stream that reports its disconnection as a server fault.
 struct Client<S>(S);
 
 impl<S: Stream<Item = StreamUp> + Unpin> Stream for Client<S> {
@@ -110,7 +110,7 @@ async fn served(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_that_needs_no_answer_lets_others_run() {
+async fn flood_without_responses_yields_to_other_tasks() {
     let mut served = served(Silent::default(), repeat_with(marker)).await;
     let polled = poll_fn(|context| Poll::Ready(served.poll_next_unpin(context))).await;
     assert!(polled.is_pending());
@@ -118,14 +118,14 @@ async fn a_flood_that_needs_no_answer_lets_others_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_the_leader_ends_says_why_last_and_it_is_our_fault() {
+async fn stream_ended_by_leader_sends_reason_last_and_is_a_server_fault() {
     let side = Silent {
         ended: true,
         ..Silent::default()
     };
     let mut served = served(side, futures::stream::pending()).await;
     let Some(StreamDown::Failed(refusal)) = served.next().await else {
-        panic!("not the reason")
+        panic!("expected the end reason")
     };
     assert_eq!(refusal.reason(), ErrorReason::SlowConsumer);
     assert_eq!(blamed(&served.side.blamed), Some(true));
@@ -133,7 +133,7 @@ async fn a_stream_that_the_leader_ends_says_why_last_and_it_is_our_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_ends_its_side_without_a_word_is_no_fault_of_ours() {
+async fn client_closing_its_side_is_not_a_server_fault() {
     let mut served = served(Silent::default(), futures::stream::empty()).await;
     assert!(matches!(served.next().await, Some(StreamDown::Message(_))));
     assert_eq!(blamed(&served.side.blamed), Some(false));
@@ -141,7 +141,7 @@ async fn a_client_that_ends_its_side_without_a_word_is_no_fault_of_ours() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_is_dropped_asks_the_clients_side_whose_fault_that_is() {
+async fn dropped_stream_takes_fault_from_request_stream() {
     let side = Silent::default();
     let told = side.blamed.clone();
     drop(served(side, futures::stream::pending()).await);
@@ -149,7 +149,7 @@ async fn a_stream_that_is_dropped_asks_the_clients_side_whose_fault_that_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_is_heard_between_the_parts_of_a_long_backlog() {
+async fn requests_are_read_between_backlog_parts() {
     let side = Silent {
         parts: 3,
         ..Silent::default()

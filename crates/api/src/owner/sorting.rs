@@ -1,8 +1,11 @@
-//! The first words of conversations that were opened without any: they find the queue as if they had come with the opening.
-//! Promise: no message waits for it. Whoever leads when they are stored reads them; after a change of the leader that is done when
-//! the customer's stream is back, or when the customer writes on.
-//! Not here: what becomes of the place (`domain`), reading words (`words`), the company's own service (`decided`), who knows the
-//! customer (`returning`).
+//! Reclassifies a conversation that was opened without a message, once its first message arrives.
+//!
+//! The conversation is routed as if the message had come with the `Open` request. This runs in the
+//! background and never delays a message. If the leader changes first, it runs again when the
+//! customer reconnects or sends another message.
+//!
+//! It uses `classify`, `routing_hook` and `last_agent`. The ACD decides what happens to the queue
+//! position.
 
 use domain::cell::command::{Command, Open, Sort};
 use domain::cell::conversation::Conversation;
@@ -11,12 +14,16 @@ use domain::ids::{ConversationId, Sequence};
 
 use super::CellOwner;
 
-/// First words are read within this time, milliseconds: the company's own service and the archive are waited for less long.
+/// Upper bound on the duration of a classification, in milliseconds. The routing hook and archive
+/// timeouts are shorter.
 const READING_MS: u64 = 5_000;
 
 impl CellOwner {
-    /// Lets first words find the queue, beside all else. `stored` is the message that was stored a moment ago: a later one than
-    /// the first starts it again only where that has failed.
+    /// Starts a background task that routes the conversation by its first message, if that is still
+    /// pending.
+    ///
+    /// `stored` is the sequence number of the message that was just committed. A later message
+    /// starts the task again only if the first attempt has timed out.
     pub(super) fn sort_by_words(&self, id: ConversationId, stored: Option<Sequence>) {
         let opening = self.handle.view().with(|cell, _| {
             let state = cell.state();
@@ -43,7 +50,8 @@ impl CellOwner {
             let found = state.conversation(conversation);
             found.is_some_and(|found| state.would_move(found, &open))
         });
-        // Where nothing goes by words, none have to be marked as read.
+        // If no rule or hook depends on the message, there is no need to log that it was
+        // classified.
         if !moves && open.says.is_none() && self.hook.is_none() {
             return;
         }
@@ -53,12 +61,12 @@ impl CellOwner {
         open.body = None;
         let open = Box::new(open);
         let sort = Command::Sort(Sort { conversation, open });
-        // What fails here is done again when the customer writes on or comes back.
+        // On failure, this runs again when the customer sends another message or reconnects.
         drop(self.handle.act(sort).await);
     }
 }
 
-/// The opening of a conversation as if its customer came now, with these words.
+/// Builds the `Open` command that the customer would have sent with this first message.
 fn as_opened_now(found: &Conversation, words: &Item) -> Option<Open> {
     let message = words.message()?;
     let opening = Open::new(

@@ -1,4 +1,4 @@
-//! Claims about supervisors' acts and explanations at the owner of a cell, through the door.
+//! Tests for supervisor actions and explanations on the leader of a cell.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use pb::raft::v1::forward_call::Request as Call;
 use super::clients::*;
 use super::one_node::Node;
 
-/// A desk with a conversation that `agent` holds, and the epoch in which the agent speaks.
+/// Logs in `agent` and accepts a new conversation. Returns the agent, the conversation ID and the
+/// owner epoch.
 async fn holding(node: &Node, agent: &str) -> (Seat, String, u64) {
     let mut seat = Seat::take(node, agent, &format!("device-{agent}")).await;
     let opened = opened(node, "o1", "li", "hello").await;
@@ -77,7 +78,7 @@ fn idle_kinds(explained: &ExplainAgentResponse) -> Vec<idle_cause::Kind> {
     explained.causes.iter().map(IdleCause::kind).collect()
 }
 
-/// How long the floor says that the only conversation has waited.
+/// Returns the wait of the only conversation, as reported in four different response fields.
 async fn waits_ms(node: &Node, id: &str) -> [u64; 4] {
     let Ok(Answer::ListQueues(queues)) = node.ask(Call::ListQueues(ListQueuesRequest {})).await
     else {
@@ -97,7 +98,7 @@ async fn waits_ms(node: &Node, id: &str) -> [u64; 4] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_is_seen_to_wait_longer_while_nothing_else_happens() {
+async fn wait_times_grow_without_new_log_entries() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     tokio::time::sleep(Duration::from_secs(45)).await;
@@ -107,7 +108,7 @@ async fn who_waits_is_seen_to_wait_longer_while_nothing_else_happens() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_whose_work_is_taken_learns_who_did_it_and_gets_the_refused_text_back() {
+async fn requeue_notifies_agent_and_returns_refused_draft() {
     let node = Node::start().await;
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     let done = node.ask(requeue(&id, "s1")).await;
@@ -117,7 +118,7 @@ async fn an_agent_whose_work_is_taken_learns_who_did_it_and_gets_the_refused_tex
     );
     let gone = until!(ana.next(), Worked::Gone(gone) => gone);
     assert_eq!(gone.conversation_id, id);
-    assert_eq!(gone.reason, "back in a line: by supervisor mia, too slow");
+    assert_eq!(gone.reason, "requeued: by supervisor mia, too slow");
     ana.reply("r1", &id, owner_epoch, "one moment");
     let (reason, refused) = ana.refused().await;
     assert_eq!(reason, ErrorReason::StaleOwnerEpoch);
@@ -146,7 +147,7 @@ async fn an_agent_whose_work_is_taken_learns_who_did_it_and_gets_the_refused_tex
         .collect();
     let offered = ("offered", "accepted", "");
     assert_eq!(told, [offered, ("requeued", "", "too slow")]);
-    let by = explained.receipts[1].by.as_ref().expect("who");
+    let by = explained.receipts[1].by.as_ref().expect("an author");
     assert_eq!((by.kind(), by.name.as_str()), (author::Kind::Staff, "mia"));
     let kinds = explained.changes.iter().map(|item| match &item.content {
         Some(item::Content::Change(change)) => change.kind(),
@@ -160,8 +161,8 @@ async fn an_agent_whose_work_is_taken_learns_who_did_it_and_gets_the_refused_tex
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_reads_to_which_queue_work_was_passed_on_though_another_agent_has_it_already() {
-    let sales = domain::ids::QueueId::new("sales").expect("a name");
+async fn transfer_reason_names_queue_even_if_already_offered() {
+    let sales = domain::ids::QueueId::new("sales").expect("valid name");
     let node = Node::start_with(|plan| {
         let help = plan.queues.values().next().expect("a queue").clone();
         plan.queues.insert(sales, help);
@@ -182,24 +183,24 @@ async fn an_agent_reads_to_which_queue_work_was_passed_on_though_another_agent_h
     let gone = until!(ana.next(), Worked::Gone(gone) => gone);
     assert_eq!(
         gone.reason,
-        "passed on to queue sales: by supervisor mia, a sale"
+        "transferred to queue sales: by supervisor mia, a sale"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_is_passed_on_to_a_closed_queue_only_to_wait_there() {
+async fn transfer_to_closed_queue_requires_wait_flag() {
     let node = Node::start_with(|plan| {
         let hours = domain::plan::HoursPlan {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("a name"), hours);
+        plan.hours.insert("day".parse().expect("valid name"), hours);
         let mut sales = plan.queues.values().next().expect("a queue").clone();
-        sales.hours = Some("day".parse().expect("a name"));
-        plan.queues.insert("sales".parse().expect("a name"), sales);
+        sales.hours = Some("day".parse().expect("valid name"));
+        plan.queues.insert("sales".parse().expect("valid name"), sales);
     })
     .await;
-    // It is eight in Shanghai.
+    // It is 08:00 in Shanghai, so the queue is closed.
     let (mut ana, id, owner_epoch) = holding(&node, "ana").await;
     let passed_on = |request_id: &str, wait| {
         use floor_service_transfer_conversation_request::Target;
@@ -213,7 +214,7 @@ async fn work_is_passed_on_to_a_closed_queue_only_to_wait_there() {
         })
     };
     let refused = node.ask(passed_on("s1", false)).await;
-    let refused = refused.expect_err("it is closed");
+    let refused = refused.expect_err("the queue is closed");
     assert_eq!(refused.reason(), ErrorReason::QueueClosed);
     assert_eq!(refused.metadata["opensWallMs"], "1767229200000");
     ana.act(Act::Transfer(TransferConversationRequest {
@@ -227,12 +228,12 @@ async fn work_is_passed_on_to_a_closed_queue_only_to_wait_there() {
     }));
     assert_eq!(ana.refused().await.0, ErrorReason::QueueClosed);
     assert!(node.ask(passed_on("s2", true)).await.is_ok());
-    // What was done is answered the same by whoever asks again.
+    // A retry of a processed request gets the original result.
     assert!(node.ask(passed_on("s2", false)).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_paused_queue_says_who_paused_it_wherever_it_is_shown() {
+async fn paused_queue_reports_supervisor_and_reason_everywhere() {
     let node = Node::start().await;
     let id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let nobody = explained(&node, &id).await;
@@ -256,7 +257,7 @@ async fn a_paused_queue_says_who_paused_it_wherever_it_is_shown() {
         panic!("not shown")
     };
     let queue = shown.queue.expect("a queue");
-    let steered = queue.steered.expect("who paused it");
+    let steered = queue.steered.expect("a queue override");
     assert!(queue.paused && !queue.paused_by_plan && steered.paused);
     assert_eq!(
         (steered.staff.as_str(), steered.reason.as_str()),
@@ -268,7 +269,7 @@ async fn a_paused_queue_says_who_paused_it_wherever_it_is_shown() {
         (idle.work[0].why(), idle.work[0].waiting),
         (WhyNot::QueuePaused, 1)
     );
-    let twice = node.ask(pause("s2")).await.expect_err("paused already");
+    let twice = node.ask(pause("s2")).await.expect_err("the queue is already paused");
     assert_eq!(twice.reason(), ErrorReason::QueuePaused);
     assert_eq!(
         (
@@ -279,13 +280,13 @@ async fn a_paused_queue_says_who_paused_it_wherever_it_is_shown() {
     );
     assert!(node.ask(resume("s3")).await.is_ok());
     until!(ana.next(), Worked::Offer(_));
-    let again = node.ask(resume("s4")).await.expect_err("it goes on");
+    let again = node.ask(resume("s4")).await.expect_err("the queue is not paused");
     assert_eq!(again.reason(), ErrorReason::QueueNotPaused);
     assert_eq!(again.metadata["byPlan"], "false");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_agent_is_explained_by_what_was_chosen_set_missed_and_lacking() {
+async fn explain_agent_reports_status_overrides_and_declined_offers() {
     let node = Node::start().await;
     let off = explained_agent(&node, "bo").await;
     use idle_cause::Kind;
@@ -331,7 +332,7 @@ async fn an_idle_agent_is_explained_by_what_was_chosen_set_missed_and_lacking() 
     }));
     until!(bo.next(), Worked::OfferEnded(_));
     let idle = explained_agent(&node, "ana").await;
-    let excluded = idle.receipts[0].receipt.clone().expect("a receipt");
+    let excluded = idle.receipts[0].receipt.clone().expect("a routing decision");
     assert_eq!(
         (excluded.agent.as_str(), excluded.declined.as_str()),
         ("bo", "in a call")
@@ -344,7 +345,7 @@ async fn an_idle_agent_is_explained_by_what_was_chosen_set_missed_and_lacking() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn whom_and_what_nobody_knows_is_not_explained() {
+async fn explain_refuses_unknown_agent_and_conversation() {
     let node = Node::start().await;
     let ask = ExplainAgentRequest {
         agent: "nobody".into(),

@@ -1,7 +1,8 @@
-//! Who is at work in other cells for a conversation of this one.
-//! Promise: a new customer holds up nobody and is held up by nobody for long: other cells are asked only where nobody is at
-//! work in this one.
-//! Not here: what the customer is told (`domain`), who gets the conversation (`router`).
+//! Checks whether other cells have agents who can serve a conversation of this cell.
+//!
+//! For a new conversation, other cells are queried only if this cell has no eligible agent. The
+//! query has a short timeout and does not block other customers. The ACD chooses the customer's
+//! greeting, and `router` finds the agent.
 
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
@@ -22,13 +23,14 @@ use wire::plan::residency_to_wire;
 use super::CellOwner;
 use super::others::{Asked, Others};
 
-/// Other cells are waited for no longer than this, milliseconds: two round trips around the world.
+/// Timeout for querying other cells, in milliseconds: two round trips around the world.
 const PATIENCE_MS: u64 = 500;
-/// For how long it is believed that somebody, or nobody, is at work elsewhere.
+/// How long the staffing of other cells is cached.
 const TOLD_FOR: Duration = Duration::from_secs(1);
 
 impl CellOwner {
-    /// Whether somebody of another cell is at work who may serve a new conversation for which nobody is here.
+    /// Returns true if this cell has no eligible agent for a new conversation but another cell
+    /// does.
     pub(super) async fn is_staffed_elsewhere(&self, open: &Open) -> bool {
         let Some(others) = self.others.as_ref().filter(|_| !open.bot_first) else {
             return false;
@@ -64,18 +66,18 @@ impl CellOwner {
         told
     }
 
-    /// What people call this cell.
+    /// Returns the display name of this cell.
     pub(super) fn name(&self) -> String {
         self.name_of(self.cell)
     }
 
-    /// What people call a cell.
+    /// Returns the display name of a cell.
     pub(super) fn name_of(&self, cell: CellId) -> String {
         let others = self.others.as_ref();
         others.map_or_else(|| cell.to_string(), |others| others.homes.name_of(cell))
     }
 
-    /// What every other cell has for a conversation that waits here.
+    /// Queries every other cell for its staffing and load for a conversation that is waiting here.
     pub(super) async fn look_elsewhere(&self, found: &Conversation) -> Vec<CellVerdict> {
         let Some(others) = &self.others else {
             return Vec::new();
@@ -107,7 +109,8 @@ impl CellOwner {
     }
 }
 
-/// Whether somebody is at work elsewhere, and when that was heard: by queue and where alone its work may be served.
+/// Maps a queue and its residency sites to whether another cell staffs it, and when that was
+/// determined.
 pub(super) type Staffed = BTreeMap<(String, Vec<String>), (bool, Instant)>;
 
 impl Others {
@@ -115,7 +118,8 @@ impl Others {
         self.staffed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was heard of such work a moment ago: many customers who come at once ask once.
+    /// Returns the cached staffing result, if it is fresh. Caching avoids a query for every
+    /// customer in a burst.
     fn told(&self, kind: &WorkKind) -> Option<bool> {
         let staffed = self.staffed();
         let of = (kind.queue.clone(), kind.residency.clone());
@@ -129,13 +133,13 @@ impl Others {
         staffed.retain(|_, (_, at)| at.elapsed() < TOLD_FOR);
     }
 
-    /// All cells that run but this one.
+    /// Returns all running cells except `own`.
     fn beside(&self, own: CellId) -> impl Iterator<Item = CellId> {
         let cells = self.homes.cells().into_iter();
         cells.filter(move |cell| *cell != own)
     }
 
-    /// What a cell has for one kind of work; `None` where it has not answered in time.
+    /// Queries a cell's load for one kind of work. Returns `None` if the call fails or times out.
     async fn room(&self, cell: CellId, kind: &WorkKind) -> Option<Room> {
         let asked = IdleSlotsRequest {
             kinds: vec![kind.clone()],

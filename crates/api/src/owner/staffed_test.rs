@@ -1,4 +1,4 @@
-//! Claims about what a customer is told where nobody of the cell is at work.
+//! Tests for conversations whose own cell has no eligible agents.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::one_node::{CELL, Node};
 use crate::edge::Homes;
 use crate::errors::internal;
 
-/// Two other cells: nobody is at work in the first of them.
+/// Two peer cells, of which at most one is staffed.
 struct Elsewhere {
     staffed: Option<CellId>,
 }
@@ -45,9 +45,9 @@ impl Homes for Elsewhere {
 impl Door for Elsewhere {
     async fn call(&self, call: ForwardCall) -> CallAnswer {
         let Some(Call::IdleSlots(asked)) = call.request else {
-            return Err(internal("only the lines are asked for"));
+            return Err(internal("this fake only supports load queries"));
         };
-        assert_ne!(call.group, CELL.0, "the cell asks itself");
+        assert_ne!(call.group, CELL.0, "a cell must not query itself");
         let room = Room {
             staffed_from: (self.staffed == Some(CellId(call.group))).then_some(0),
             ..Room::default()
@@ -58,7 +58,7 @@ impl Door for Elsewhere {
     }
 
     async fn open(&self, _first: ForwardUp) -> Result<Opened, Refusal> {
-        Err(internal("there are no streams"))
+        Err(internal("this fake does not support streams"))
     }
 }
 
@@ -81,13 +81,13 @@ async fn told(staffed: Option<CellId>) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_hears_that_nobody_is_there_only_where_no_cell_has_anybody() {
+async fn no_agents_notice_is_sent_only_if_no_cell_is_staffed() {
     assert_eq!(told(None).await, "Nobody is here yet");
     assert_eq!(told(Some(CellId(3))).await, "Welcome");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_supervisor_reads_what_other_cells_have_for_a_conversation_that_waits() {
+async fn explain_conversation_includes_peer_cell_staffing() {
     let node = node(Some(CellId(3))).await;
     let conversation_id = opened(&node, "o1", "li", "hello").await.conversation_id;
     let asked = Call::ExplainConversation(ExplainConversationRequest { conversation_id });
@@ -101,5 +101,5 @@ async fn a_supervisor_reads_what_other_cells_have_for_a_conversation_that_waits(
         ..CellVerdict::default()
     };
     assert_eq!(explained.cells, [verdict("2", false), verdict("3", true)]);
-    assert_eq!(explained.cell, "1", "whose agents the rest is about");
+    assert_eq!(explained.cell, "1", "the response names the conversation's own cell");
 }

@@ -1,7 +1,9 @@
-//! What a customer writes first and what came before, read by the rows of the intake table that ask for it.
-//! Promise: rows are compiled once for each floor plan, and intents learned beside all else: until they are, rows that ask for
-//! an intent fit nobody. No customer waits for either.
-//! Not here: which row wins, and who the customer is (`domain`); reading a message (`router::words`).
+//! Matches a customer's first message and recent history against the intake rules.
+//!
+//! Rules are compiled once per routing configuration version. The intent model is trained in the
+//! background so that customers never wait for it; until it is ready, rules that require an intent
+//! do not match. `router` does the text matching, and the ACD checks customer attributes and picks
+//! the winning rule.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,18 +13,18 @@ use router::words::{self, Intents, Reader};
 
 use super::CellOwner;
 
-/// What messages are read by; `None` where no row asks for words.
+/// The compiled classifier, or `None` if no intake rule needs one.
 pub(super) type Words = Option<Arc<Learned>>;
 
 pub(super) struct Learned {
     reader: Reader,
-    /// Set when they have been learned.
+    /// The intent model, set when training finishes.
     intents: OnceLock<Intents>,
 }
 
 impl CellOwner {
-    /// The rows of the intake table whose words a first message says and whose past the customer has; `None` where none asks
-    /// for any.
+    /// Returns the intake rules that match the first message and the customer's history, or `None`
+    /// if no rule depends on either.
     pub(super) async fn says(&self, open: &Open) -> Option<Box<Says>> {
         let (plan, learned) = self.handle.view().with(|cell, _| {
             let state = cell.state();
@@ -38,11 +40,11 @@ impl CellOwner {
         Some(Box::new(Says { plan, rows }))
     }
 
-    /// Compiles the rows of a plan, and begins to learn the intents that they ask for.
+    /// Compiles the intake rules and starts training the intent model in the background.
     fn learn(&self, plan: &Arc<FloorPlan>) -> Words {
         let reader = words::compile(plan);
         if let Err(wrong) = &reader {
-            tracing::warn!(%wrong, "rows of the intake table that ask for words fit nobody");
+            tracing::warn!(%wrong, "failed to compile the intake rules; rules that depend on message text will not match");
         }
         let (reader, intents) = (reader.ok()??, OnceLock::new());
         let learned = Arc::new(Learned { reader, intents });

@@ -1,7 +1,8 @@
-//! Pages in browsers: which may call, and what they need to read the answer.
-//! Promise: a page reaches a service only if its origin is listed; whoever sends no origin, as everything but a browser, gets
-//! the answers that it would get without this.
-//! Not here: what a page may do. There are no credentials yet: a listed one may do what any client may.
+//! CORS: controls which browser origins may call the API.
+//!
+//! A request with an `Origin` header reaches a service only if the origin is allowed. Requests
+//! without that header, which includes all non-browser clients, are unaffected. There is no
+//! authentication yet, so an allowed origin can do anything that any other client can.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -15,18 +16,19 @@ use tower_http::cors::{self, AllowHeaders, AllowOrigin, Cors, CorsLayer};
 
 use crate::browsers::marked;
 
-/// Where a refused call says why, which a browser shows to no page unless it is told to.
+/// The response headers that carry the gRPC status. Browsers hide them from scripts unless they are
+/// explicitly exposed.
 const ANSWERS: [HeaderName; 3] = [
     HeaderName::from_static("grpc-status"),
     HeaderName::from_static("grpc-message"),
     HeaderName::from_static("grpc-status-details-bin"),
 ];
-/// A browser asks once in this time whether a page may call: Chromium remembers it no longer.
+/// How long a browser may cache a preflight response. This is the maximum that Chromium allows.
 const ASKED_EVERY: Duration = Duration::from_secs(7_200);
-/// What whoever looks into a refused page reads.
-const NOT_LISTED: &str = "the origin of this page is not in listen.origins of the node\n";
+/// The response body for a request from an origin that is not allowed.
+const NOT_LISTED: &str = "this origin is not allowed; add it to cors.allowed_origins in the node configuration\n";
 
-/// Lets pages of these origins call the services behind it.
+/// A layer that applies CORS for allowed origins and rejects all other origins.
 #[derive(Clone)]
 pub(super) struct PagesLayer {
     listed: Arc<[HeaderValue]>,
@@ -34,7 +36,8 @@ pub(super) struct PagesLayer {
 }
 
 impl PagesLayer {
-    /// `origins` as browsers write them; what no header can hold no browser sends.
+    /// Creates the layer. `origins` must be in the form that browsers send. Entries that are not
+    /// valid header values can never match and are ignored.
     pub(super) fn new(origins: &[String]) -> Self {
         let listed = origins.iter().map(|origin| HeaderValue::from_str(origin));
         let listed: Arc<[HeaderValue]> = listed.filter_map(Result::ok).collect();
@@ -61,7 +64,7 @@ impl<S: Clone> Layer<S> for PagesLayer {
     }
 }
 
-/// Services that listed pages can call.
+/// A service that enforces the list of allowed origins.
 #[derive(Clone)]
 pub(super) struct Pages<S> {
     listed: Arc<[HeaderValue]>,
@@ -69,7 +72,8 @@ pub(super) struct Pages<S> {
     of_others: S,
 }
 
-/// The answer to a page: of the services, or that it may not ask.
+/// The response future for a browser request: either the service's response or an immediate
+/// rejection.
 type ToPage<F, A> = Either<cors::ResponseFuture<F>, Ready<A>>;
 
 impl<S, A, B> Service<Request<A>> for Pages<S>
@@ -94,7 +98,7 @@ where
         if self.listed.contains(origin) {
             return Either::Right(Either::Left(self.of_pages.call(request)));
         }
-        tracing::debug!(?origin, "a page is refused that is not in listen.origins");
+        tracing::debug!(?origin, "rejected a request from an origin that is not in cors.allowed_origins");
         let mut refused = Response::new(B::from(NOT_LISTED));
         *refused.status_mut() = StatusCode::FORBIDDEN;
         Either::Right(Either::Right(future::ready(Ok(refused))))

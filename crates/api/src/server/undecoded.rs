@@ -1,6 +1,7 @@
-//! Calls whose request cannot be decoded: larger than the API reads, or no message of the call at all.
-//! Promise: they are refused with our reason, like every other refusal.
-//! Not here: requests that are decoded and hold what they may not (`check`), streams (`edge`).
+//! Turns tonic's errors for oversized or undecodable requests into refusals with a stable reason.
+//!
+//! Requests that decode but have invalid fields are handled in `validate`, and stream messages in
+//! `edge`.
 
 use std::task::{Context, Poll};
 
@@ -14,10 +15,11 @@ use tower::{Layer, Service};
 use crate::errors::{message_malformed, message_too_large, status};
 use crate::limits;
 
-/// Where tonic puts a status' details: what has them is a refusal of ours.
+/// The header in which tonic sends status details. A response that has it is already a typed
+/// refusal.
 const DETAILS: &str = "grpc-status-details-bin";
 
-/// Wraps the services of an API listener.
+/// A layer that applies `DecodeErrors` to the API services.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UndecodedLayer;
 
@@ -29,7 +31,7 @@ impl<S> Layer<S> for UndecodedLayer {
     }
 }
 
-/// Services whose transport's own words about a request become the API's.
+/// A service that replaces tonic's decoding errors with the API's typed refusals.
 #[derive(Debug, Clone)]
 pub(super) struct Undecoded<S> {
     inner: S,
@@ -68,19 +70,21 @@ fn of_others<B>(mut response: Response<B>) -> Response<B> {
     response
 }
 
-/// Gives a bare status its reason. A refused call has its status in the headers; the only ones of tonic's
-/// own with these codes are about the request: its size, its framing, its encoding.
+/// Adds a reason to a status that has no details.
+///
+/// A failed call has its status in the response headers. tonic itself uses `OUT_OF_RANGE` and
+/// `INTERNAL` there only for problems with the request's size, framing or encoding.
 fn with_reason(headers: &mut HeaderMap, limit: usize) {
     if headers.contains_key(DETAILS) {
         return;
     }
     let ours = match Status::from_header_map(headers).map(|status| status.code()) {
         Some(Code::OutOfRange) => message_too_large(limit + 1, limit),
-        // Left as it is, a client's fault would be counted and traced as ours.
+        // If left as `INTERNAL`, a client error would be counted and traced as a server error.
         Some(Code::Internal) => message_malformed(),
         _ => return,
     };
     if let Err(wrong) = status(ours).add_header(headers) {
-        tracing::error!(%wrong, "a refusal does not fit into headers");
+        tracing::error!(%wrong, "failed to encode a refusal into response headers");
     }
 }

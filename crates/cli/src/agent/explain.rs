@@ -1,6 +1,7 @@
-//! Why an agent has no work, or no more, in sentences.
-//! Promise: every reason of the answer is said; what to type next comes last.
-//! Not here: finding the reasons (the cluster does).
+//! `antiphon agent explain`: explains why an agent is not being offered work.
+//!
+//! The cluster determines the causes. This module prints every one of them as a sentence, followed
+//! by suggested commands.
 
 use client::api::{self, IdleCause, WhyNot, idle_cause};
 
@@ -19,14 +20,14 @@ pub async fn run(reach: &Reach, agent: String) -> Result<Exit, Failure> {
         return Ok(failure::whole(&explained.missing_cells));
     }
     print(&explained);
-    eprintln!("at log index {}", explained.applied_index);
+    eprintln!("as of log index {}", explained.applied_index);
     Ok(failure::whole(&explained.missing_cells))
 }
 
 fn print(explained: &api::ExplainAgentResponse) {
     let agent = explained.agent.clone().unwrap_or_default();
     outln!(
-        "AGENT  {}   {} of {} units in use, {}, idle for {}",
+        "AGENT  {}   {} of {} capacity units in use, {}, idle for {}",
         agent.agent,
         agent.used,
         agent.capacity,
@@ -42,7 +43,7 @@ fn print(explained: &api::ExplainAgentResponse) {
     }
     print_work(explained);
     if !explained.receipts.is_empty() {
-        outln!("LAST DECISIONS THAT NAMED {}", agent.agent);
+        outln!("RECENT ROUTING DECISIONS INVOLVING {}", agent.agent);
         for one in &explained.receipts {
             outln!("  {}", receipt_line(one, &agent.agent, explained.at_ms));
         }
@@ -52,7 +53,8 @@ fn print(explained: &api::ExplainAgentResponse) {
     }
 }
 
-/// One reason, in a sentence. What is in silent cells nobody knows.
+/// Describes one reason why the agent is idle. `unreachable_cells` lists the cells that did not
+/// respond, whose queues are therefore unknown.
 fn cause_sentence(cause: &IdleCause, agent: &str, silent: &[String]) -> String {
     use idle_cause::Kind;
     let since = span(cause.for_ms);
@@ -61,28 +63,28 @@ fn cause_sentence(cause: &IdleCause, agent: &str, silent: &[String]) -> String {
         reason => format!(": {reason}"),
     };
     match cause.kind() {
-        Kind::Retired => format!("The floor plan in force lacks {agent}."),
+        Kind::Retired => format!("{agent} is not in the active routing configuration."),
         Kind::LoggedOut if cause.for_ms == 0 => format!("{agent} is not logged in."),
-        Kind::LoggedOut => format!("{agent} is not logged in, for {since}."),
-        Kind::Unreachable => format!("The client of {agent} has been silent for {since}."),
+        Kind::LoggedOut => format!("{agent} has been logged out for {since}."),
+        Kind::Unreachable => format!("{agent}'s client has been unreachable for {since}."),
         Kind::NotReady if !cause.staff.is_empty() => {
             let (staff, since) = (&cause.staff, ago(cause.for_ms));
-            let set = format!("{staff} set {agent} not ready {since}{for_reason}.");
+            let set = format!("{staff} set {agent} to not ready {since}{for_reason}.");
             match cause.why.trim_end_matches('.') {
-                // Who gives one reason gives it for everybody.
+                // Without `--reason`, the audit reason is the status reason. Print it only once.
                 why if why == cause.reason => set,
-                why => format!("{set} Why: {why}."),
+                why => format!("{set} Reason: {why}."),
             }
         }
-        Kind::NotReady => format!("{agent} is not ready, for {since}{for_reason}."),
-        Kind::NotReadyNext => format!("{agent} takes no more after this work{for_reason}."),
+        Kind::NotReady => format!("{agent} has been not ready for {since}{for_reason}."),
+        Kind::NotReadyNext => format!("{agent} will become not ready after the current conversations{for_reason}."),
         Kind::NothingWaits if !silent.is_empty() => {
-            "Nothing waits in the cells that answered.".to_owned()
+            "No conversations are waiting in the cells that responded.".to_owned()
         }
-        Kind::NothingWaits => "Nothing waits.".to_owned(),
-        Kind::NothingFits => format!("What waits needs what {agent} lacks."),
+        Kind::NothingWaits => "No conversations are waiting.".to_owned(),
+        Kind::NothingFits => format!("{agent} does not meet the requirements of any waiting conversation."),
         Kind::Unspecified => {
-            "The cluster gives a reason that this program does not know.".to_owned()
+            "The cluster reported a reason that this CLI version does not recognize.".to_owned()
         }
     }
 }
@@ -90,12 +92,12 @@ fn cause_sentence(cause: &IdleCause, agent: &str, silent: &[String]) -> String {
 fn pause_sentence(pause: &api::AgentPause) -> String {
     let (channel, misses) = (&pause.channel, pause.misses);
     if pause.not_responding {
-        return format!("Does not respond on {channel}: {misses} offers missed in a row.");
+        return format!("Not responding on {channel}: missed {misses} consecutive offers.");
     }
     match pause.ends_in_ms {
-        0 => format!("Missed {misses} offers on {channel}; the pause is over."),
+        0 => format!("Missed {misses} offers on {channel}; the backoff has ended."),
         ms => format!(
-            "Pauses on {channel} for {} more after a missed offer.",
+            "Offers on {channel} resume in {} (backoff after a missed offer).",
             span(ms)
         ),
     }
@@ -105,12 +107,12 @@ fn print_work(explained: &api::ExplainAgentResponse) {
     if explained.work.is_empty() {
         return;
     }
-    outln!("WHAT WAITS");
+    outln!("WAITING CONVERSATIONS");
     out!("{}", work_table(&explained.work));
 }
 
 fn work_table(work: &[api::WaitingWork]) -> String {
-    let mut table = columns(&["CELL", "QUEUE", "CHANNEL", "WAITING>", "WHY NOT"]);
+    let mut table = columns(&["CELL", "QUEUE", "CHANNEL", "WAITING>", "WHY NOT OFFERED"]);
     for work in work {
         table.add_row([
             work.cell.clone(),
@@ -128,11 +130,11 @@ fn work_words(work: &api::WaitingWork) -> String {
     match (&work.lacks, work.ends_in_ms) {
         (Some(lacks), _) => format!("{word} {}", requirement(lacks)),
         (None, 0) => word.to_owned(),
-        (None, ms) => format!("{word}, for {} more", span(ms)),
+        (None, ms) => format!("{word} ({} left)", span(ms)),
     }
 }
 
-/// A decision, and what it was for this agent.
+/// Formats a routing decision on one line, including why this agent was not chosen.
 fn receipt_line(one: &api::AgentReceipt, agent: &str, now_ms: u64) -> String {
     let receipt = one.receipt.clone().unwrap_or_default();
     let left_out = receipt
@@ -140,7 +142,7 @@ fn receipt_line(one: &api::AgentReceipt, agent: &str, now_ms: u64) -> String {
         .iter()
         .find(|left_out| left_out.agent == agent);
     let not = match left_out {
-        Some(left_out) => format!("; not {agent}: {}", left_out.reason),
+        Some(left_out) => format!("; skipped {agent}: {}", left_out.reason),
         None => came_after(&receipt, agent),
     };
     format!(
@@ -151,21 +153,22 @@ fn receipt_line(one: &api::AgentReceipt, agent: &str, now_ms: u64) -> String {
     )
 }
 
-/// Why an agent who was free did not get it: whoever did stood before in the order of asking.
+/// Explains why an available agent was not chosen by comparing their ranking with the chosen
+/// agent's. Returns an empty string if the agent was chosen or was not a candidate.
 fn came_after(receipt: &api::Receipt, agent: &str) -> String {
     let of = |name: &str| receipt.considered.iter().find(|one| one.agent == name);
     match (of(&receipt.agent), of(agent)) {
         _ if receipt.agent == agent => String::new(),
         (Some(chosen), Some(own)) => format!(
-            "; not {agent}: {}, and {} {}",
+            "; {agent} ranked lower: {} ({}: {})",
             own.reason, chosen.agent, chosen.reason
         ),
-        (None, Some(own)) => format!("; not {agent}: {}", own.reason),
+        (None, Some(own)) => format!("; {agent} ranked lower: {}", own.reason),
         (_, None) => String::new(),
     }
 }
 
-/// What to type next, where there is something to mend.
+/// Returns suggested commands for the causes that a supervisor can fix.
 fn nexts(explained: &api::ExplainAgentResponse, agent: &str) -> Vec<String> {
     use idle_cause::Kind;
     let set = |cause: &&IdleCause| cause.kind() == Kind::NotReady && !cause.staff.is_empty();
@@ -195,12 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_agent_is_explained_in_sentences() {
+    fn describes_idle_causes() {
         use idle_cause::Kind;
         let said = |kind, staff| cause_sentence(&cause(kind, staff), "ana", &[]);
         assert_eq!(
             said(Kind::NotReady, "mia"),
-            "mia set ana not ready 4 min ago: training. Why: new product."
+            "mia set ana to not ready 4 min ago: training. Reason: new product."
         );
         let lunch = IdleCause {
             why: "training".into(),
@@ -208,24 +211,24 @@ mod tests {
         };
         assert_eq!(
             cause_sentence(&lunch, "ana", &[]),
-            "mia set ana not ready 4 min ago: training."
+            "mia set ana to not ready 4 min ago: training."
         );
         assert_eq!(
             said(Kind::NotReady, ""),
-            "ana is not ready, for 4 min: training."
+            "ana has been not ready for 4 min: training."
         );
         assert_eq!(
             said(Kind::LoggedOut, ""),
-            "ana is not logged in, for 4 min."
+            "ana has been logged out for 4 min."
         );
         assert_eq!(
             said(Kind::Unreachable, ""),
-            "The client of ana has been silent for 4 min."
+            "ana's client has been unreachable for 4 min."
         );
     }
 
     #[test]
-    fn a_free_agent_who_was_not_chosen_hears_who_came_before_and_why() {
+    fn unchosen_agent_is_compared_with_chosen_agent() {
         let considered = |agent: &str, reason: &str| api::AgentConsidered {
             agent: agent.into(),
             reason: reason.into(),
@@ -240,25 +243,25 @@ mod tests {
         };
         assert_eq!(
             came_after(&receipt, "ben"),
-            "; not ben: idle for 20 s, and ana idle for 60 s"
+            "; ben ranked lower: idle for 20 s (ana: idle for 60 s)"
         );
         assert_eq!(came_after(&receipt, "ana"), "");
         assert_eq!(came_after(&receipt, "cem"), "");
     }
 
     #[test]
-    fn that_nothing_waits_is_said_of_the_cells_that_answered() {
+    fn empty_queues_message_mentions_unreachable_cells() {
         let nothing = cause(idle_cause::Kind::NothingWaits, "");
         let said = |silent: &[String]| cause_sentence(&nothing, "ana", silent);
-        assert_eq!(said(&[]), "Nothing waits.");
+        assert_eq!(said(&[]), "No conversations are waiting.");
         assert_eq!(
             said(&["fra-c1".to_owned()]),
-            "Nothing waits in the cells that answered."
+            "No conversations are waiting in the cells that responded."
         );
     }
 
     #[test]
-    fn work_is_told_with_the_cell_in_which_it_waits() {
+    fn waiting_work_shows_its_cell() {
         let text = work_table(&[api::WaitingWork {
             cell: "fra-c1".into(),
             queue: "sales".into(),
@@ -270,12 +273,12 @@ mod tests {
         let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
         assert_eq!(
             row.join(" "),
-            "fra-c1 sales web 9 nothing: asked when nobody is free there"
+            "fra-c1 sales web 9 eligible, but that cell's agents go first"
         );
     }
 
     #[test]
-    fn pauses_and_work_say_what_is_missing_and_for_how_long() {
+    fn describes_backoffs_and_missing_requirements() {
         let pause = |ends_in_ms, not_responding| {
             pause_sentence(&api::AgentPause {
                 channel: "web".into(),
@@ -286,11 +289,11 @@ mod tests {
         };
         assert_eq!(
             pause(0, true),
-            "Does not respond on web: 2 offers missed in a row."
+            "Not responding on web: missed 2 consecutive offers."
         );
         assert_eq!(
             pause(9_000, false),
-            "Pauses on web for 9 s more after a missed offer."
+            "Offers on web resume in 9 s (backoff after a missed offer)."
         );
         let lacks = api::WaitingWork {
             why: WhyNot::Lacks.into(),
@@ -305,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_supervisor_can_take_back_says_what_to_type() {
+    fn suggests_commands_to_undo_supervisor_overrides() {
         use idle_cause::Kind;
         let mut explained = api::ExplainAgentResponse {
             causes: vec![cause(Kind::NotReady, "mia")],

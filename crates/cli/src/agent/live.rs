@@ -1,6 +1,7 @@
-//! `antiphon agent watch`: agents who are logged in, as they work.
-//! Promise: each view takes the place of the one before; what is too old does not stand there as if it were the present.
-//! Not here: agents who are logged out, profiles (`agent list`).
+//! `antiphon agent watch`: a live view of the agents who are logged in.
+//!
+//! Each update replaces the previous one on the screen. If updates stop, an error replaces the
+//! stale data. `agent list` covers logged-out agents and agent profiles.
 
 use std::time::Duration;
 
@@ -15,15 +16,18 @@ use crate::status::in_time;
 use crate::table::{clock, columns, grouped, indented};
 use crate::terminal::Terminal;
 
-/// A floor on which nothing happens is shown again after this long at the latest.
+/// The longest interval between updates from the server when nothing changes.
 const QUIET_MAX: Duration = Duration::from_secs(12);
-/// The client leaves a stream that says nothing for an attempt's time longer (5 s), and has a view of another node within moments. Who
-/// gives up before waits for the same silent stream again and again.
+/// How long to wait for an update before reporting an error.
+///
+/// The client leaves a stalled stream after `MAX_UPDATE_INTERVAL` plus one attempt timeout (5 s)
+/// and then fails over to another node. A shorter timeout here would cancel that failover and wait
+/// on the same stalled stream forever.
 const SILENCE_MAX: Duration = QUIET_MAX.saturating_add(Duration::from_secs(8));
-/// Pause after a view that did not come.
+/// The delay before retrying after a failed update.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Follows the agents of a site, or (empty) of all, until somebody ends it.
+/// Streams the agents of `site`, or of all sites if `site` is empty, until the user interrupts.
 pub async fn run(reach: &Reach, site: &str, terminal: Terminal) -> Result<Exit, Failure> {
     let mut views = reach.client.supervisor().watch(0).with_agents();
     loop {
@@ -58,11 +62,11 @@ fn show(view: &api::FloorView, output: Output, terminal: Terminal) -> Result<(),
 
 fn rows(agents: &[api::AgentFloor], terminal: Terminal) -> String {
     if agents.is_empty() {
-        return "  nobody is logged in\n".to_owned();
+        return "  no agents are logged in\n".to_owned();
     }
     let mut table = columns(&[
-        "AGENT", "SITE", "STATE", "BUSY>", "HELD>", "WAITING>", "LONGEST>", "IDLE>", "HANDLED>",
-        "WORKED>", "EACH>",
+        "AGENT", "SITE", "STATE", "OCCUPANCY>", "ASSIGNED>", "WAITING>", "LONGEST WAIT>", "IDLE>", "HANDLED>",
+        "HANDLE TIME>", "AHT>",
     ]);
     for agent in agents {
         table.add_row([
@@ -82,13 +86,13 @@ fn rows(agents: &[api::AgentFloor], terminal: Terminal) -> String {
     indented(&table)
 }
 
-/// What an agent does for those who wait.
+/// Formats an agent's availability for new conversations.
 fn state(attendance: AgentAttendance, terminal: Terminal) -> String {
     match attendance {
         AgentAttendance::Ready => terminal.good("o ready"),
         AgentAttendance::NotReady => "- not ready".to_owned(),
         AgentAttendance::NotResponding => terminal.warn("! missed offers"),
-        AgentAttendance::Silent => terminal.bad("x silent"),
+        AgentAttendance::Silent => terminal.bad("x unreachable"),
         AgentAttendance::OffShift => "- off shift".to_owned(),
         AgentAttendance::Unspecified => "-".to_owned(),
     }
@@ -119,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_hangs_is_left_before_nobody_is_said_to_answer() {
+    fn update_timeout_allows_for_client_failover() {
         let left_after = QUIET_MAX + Options::default().attempt_timeout;
         assert!(SILENCE_MAX >= left_after + Duration::from_secs(1));
     }
 
     #[test]
-    fn each_agent_of_the_site_is_shown_with_load_and_work() {
+    fn shows_load_and_handle_time_for_agents_of_site() {
         let view = api::FloorView {
             agents: vec![agent("ana", "fra"), agent("li", "sha")],
             ..Default::default()

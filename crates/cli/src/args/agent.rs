@@ -1,6 +1,6 @@
 //! Arguments of `antiphon agent`.
-//! Promise: whoever is moved is moved somewhere, or back.
-//! Not here: `agent set`, and what is common to supervisors' acts (`hands`).
+//!
+//! The arguments of `agent set` are in `supervisor`, with the other supervisor actions.
 
 use clap::{Args, Subcommand};
 
@@ -15,53 +15,58 @@ pub struct AgentArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum AgentCommand {
-    /// List agents by name.
+    /// List all agents, sorted by name.
     List {
-        /// Only of this site.
-        #[arg(long, default_value = "")]
+        /// Filter by site.
+        #[arg(long, default_value = "", hide_default_value = true)]
         site: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Show one agent with what the agent holds.
+    /// Show an agent and their assigned conversations.
     Show {
-        /// The agent; the beginning of the name is enough.
+        /// Agent name or unique prefix.
         name: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Follow agents who are logged in as they work: how busy each is, who waits for that agent alone, what was done. Ctrl-C
-    /// ends it.
+    /// Watch logged-in agents in real time.
+    ///
+    /// Shows each agent's occupancy, personal queue and handled conversations. Press Ctrl-C to
+    /// stop.
     Watch {
-        /// Only of this site.
-        #[arg(long, default_value = "")]
+        /// Filter by site.
+        #[arg(long, default_value = "", hide_default_value = true)]
         site: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Say why an agent has no work, or no more.
+    /// Explain why an agent is not being offered conversations.
     Explain {
-        /// The agent; the beginning of the name is enough.
+        /// Agent name or unique prefix.
         name: String,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Set an agent not ready, or ready again where a supervisor had set the agent not ready.
+    /// Set an agent to not ready, or clear a not-ready status that a supervisor set.
     Set(AgentSetArgs),
-    /// Put an agent into another group until the login ends or the next floor plan is applied; what is not named stays as it is.
+    /// Temporarily change an agent's team, pool or skills.
+    ///
+    /// The change lasts until the agent logs out or a new routing configuration is applied.
+    /// Settings that you do not specify stay the same.
     Move(AgentMoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct AgentMoveArgs {
-    /// The agent; the beginning of the name is enough.
+    /// Agent name or unique prefix.
     pub name: String,
     #[command(flatten)]
     pub to: GroupArgs,
-    /// Why, for the record and for everybody who asks.
+    /// Reason for the change. It is recorded and shown to other users.
     #[arg(long, value_name = "TEXT", value_parser = words)]
     pub reason: String,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -70,20 +75,20 @@ pub struct AgentMoveArgs {
     pub reach: ReachArgs,
 }
 
-/// Whither: one of them at least.
+/// The agent's new assignment. At least one option is required.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct GroupArgs {
-    /// To this team, one that an agent of the floor plan is in.
+    /// Move to this team. The team must exist in the routing configuration.
     #[arg(long)]
     pub team: Option<String>,
-    /// To this pool of the company's own people; who works for an outsourcer stays there.
-    #[arg(long, value_parser = ["floor", "reserve", "back-office"])]
+    /// Move to this in-house pool. Outsourced agents cannot change pools.
+    #[arg(long, value_parser = ["frontline", "reserve", "back-office"])]
     pub pool: Option<String>,
-    /// With this skill at this level, 0 for none; may be given several times.
+    /// Set a skill level. Level 0 removes the skill. Can be repeated.
     #[arg(long = "skill", value_name = "SKILL=LEVEL", value_parser = skill)]
     pub skills: Vec<(String, u32)>,
-    /// Back to where the floor plan has the agent.
+    /// Restore the team, pool and skills from the routing configuration.
     #[arg(long, conflicts_with_all = ["team", "pool", "skills"])]
     pub back: bool,
 }
@@ -91,8 +96,8 @@ pub struct GroupArgs {
 fn skill(text: &str) -> Result<(String, u32), String> {
     let (name, level) = text
         .split_once('=')
-        .ok_or("it takes a skill and a level, as travel=3")?;
-    let level = level.parse().map_err(|_| "the level is no number")?;
+        .ok_or("expected SKILL=LEVEL, such as travel=3")?;
+    let level = level.parse().map_err(|_| "the skill level must be a number")?;
     Ok((name.to_owned(), level))
 }
 
@@ -103,28 +108,28 @@ mod tests {
     use crate::args::{AgentCommand, Cli, Command};
 
     #[test]
-    fn whoever_is_moved_is_moved_somewhere_or_back() {
+    fn move_requires_new_assignment_or_reset() {
         let parse = |rest: &str| {
             let line = format!("antiphon agent move ana --reason rush {rest}");
             Cli::try_parse_from(line.split_whitespace())
         };
         for refused in [
             "",
-            "--back --team night",
+            "--reset --team night",
             "--skill travel",
             "--pool sales",
             "--pool outsourcer",
         ] {
             assert!(parse(refused).is_err(), "{refused}");
         }
-        assert!(parse("--back").is_ok());
+        assert!(parse("--reset").is_ok());
         let Ok(Command::Agent(args)) =
             parse("--team night --skill travel=3 --skill city=0").map(|cli| cli.command)
         else {
-            panic!("an agent was asked for")
+            panic!("expected the agent command")
         };
         let AgentCommand::Move(args) = args.command else {
-            panic!("to move was asked for")
+            panic!("expected the move subcommand")
         };
         let skills = [("travel".to_owned(), 3), ("city".to_owned(), 0)];
         assert_eq!(

@@ -1,6 +1,7 @@
-//! Arguments about what the cluster is made of: cells, nodes and sites.
-//! Promise: whatever cannot be undone asks first, unless it is told not to.
-//! Not here: founding and joining (`args`).
+//! Arguments of the commands that manage cells, nodes, sites, layouts, drills and the spool.
+//!
+//! Irreversible operations require a confirmation or an explicit flag. The arguments of `init` and
+//! `join` are in the parent module.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,13 +10,14 @@ use clap::{Args, Subcommand};
 
 use super::{OnceArgs, ReachArgs};
 
-/// An act that is done when the cluster has gone through with it.
+/// Options shared by long-running operations that the CLI waits for.
 #[derive(Debug, Args)]
 pub struct LongActArgs {
-    /// Wait no longer than this until it is done; it goes on all the same.
-    #[arg(long, default_value = "10m", value_parser = super::operate::lasting, value_name = "TIME")]
+    /// Maximum time to wait for completion. After a timeout, the operation continues in the
+    /// cluster.
+    #[arg(long, default_value = "10m", value_parser = super::operate::lasting, value_name = "DURATION")]
     pub wait: Duration,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -32,17 +34,20 @@ pub struct CellArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum CellCommand {
-    /// List the cells with their replicas.
+    /// List cells and the state of their replicas.
     Show {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Go on without a cell after a majority of its nodes was lost for good. Nodes that are merely cut off may still serve
-    /// it: what customers say there until the link is back is lost too.
+    /// Abandon a cell after a majority of its nodes is permanently lost.
+    ///
+    /// If the nodes are only partitioned, they may still be serving the cell. Any messages that
+    /// they accept before the network recovers are also lost.
     GiveUp {
-        /// The cell, as `antiphon status` names it.
+        /// Cell name, as shown by `antiphon status`.
         cell: String,
-        /// What was said in it is lost; its customers and agents get another cell.
+        /// Confirm that the cell's conversations are lost. Its customers and agents move to another
+        /// cell.
         #[arg(long)]
         i_lose_data: bool,
         #[command(flatten)]
@@ -50,18 +55,18 @@ pub enum CellCommand {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Pass over an entry that stops every replica of a cell.
+    /// Skip a log entry that halts every replica of a cell.
     Skip {
-        /// The cell, as `antiphon status` names it.
+        /// Cell name, as shown by `antiphon status`.
         #[arg(long)]
         cell: String,
-        /// The log index at which its replicas stopped.
+        /// Log index at which the replicas halted.
         #[arg(long)]
         index: u64,
-        /// Why, for the record.
+        /// Reason for skipping the entry. It is recorded for auditing.
         #[arg(long, value_name = "TEXT", value_parser = super::hands::words)]
         reason: String,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -77,53 +82,70 @@ pub struct NodesArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List nodes with their votes.
+    /// List nodes and the Raft groups that they lead and vote in.
     List {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Empty a node for maintenance: others lead its groups, its clients are sent elsewhere. It stays a member.
+    /// Drain a node for maintenance.
+    ///
+    /// Transfers its Raft leaderships and moves its clients to other nodes. The node remains a
+    /// cluster member.
     Drain {
         #[command(flatten)]
         empty: EmptyArgs,
-        /// Send its clients elsewhere one after the other within this time.
-        #[arg(long, default_value = "30s", value_parser = super::operate::lasting, value_name = "TIME")]
+        /// Period over which to move clients gradually to other nodes.
+        #[arg(long, default_value = "30s", value_parser = super::operate::lasting, value_name = "DURATION")]
         spread: Duration,
     },
-    /// Let a node that was emptied lead and take clients again.
+    /// Return a drained node to service, so that it can lead groups and accept clients.
     Resume(ServeAgainArgs),
-    /// Take a node out for good, dead or alive: others take its votes over first.
+    /// Permanently remove a node, whether it is running or not.
+    ///
+    /// Other nodes replace it as a voter first.
     Remove(NodeRemoveArgs),
-    /// Take a node out for good and let a certain one have its votes.
+    /// Permanently remove a node and make a specific node the voter in its groups.
     Replace {
         #[command(flatten)]
         remove: NodeRemoveArgs,
-        /// The node that takes its votes over; it has joined already.
+        /// Replacement node. It must have joined the cluster already.
         #[arg(long = "with", value_name = "NODE")]
         successor: String,
     },
-    /// List customers' messages that nodes store because they have not got through yet.
-    Stored {
-        /// The node by its name; every one that answers where it is left out.
+}
+
+#[derive(Debug, Args)]
+pub struct SpoolArgs {
+    #[command(subcommand)]
+    pub command: SpoolCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum SpoolCommand {
+    /// List customer messages that are spooled on nodes and not yet delivered.
+    List {
+        /// Node name. Defaults to all reachable nodes.
         node: Option<String>,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Let go of a stored message that can never get through. What the customer wrote is lost.
-    DropStored(DropStoredArgs),
+    /// Delete a spooled message that cannot be delivered.
+    ///
+    /// The customer's message is permanently lost.
+    Drop(DropStoredArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct DropStoredArgs {
-    /// The message, as `antiphon node stored` names it.
+    /// Message ID, as shown by `antiphon spool list`.
     pub message: String,
-    /// Its customer, where several have a message of this name.
+    /// Customer ID. Required if several customers used the same message ID.
     #[arg(long, value_name = "CUSTOMER")]
     pub customer: Option<String>,
-    /// The account of that customer, where several have a customer of this name.
+    /// Channel account. Required if the customer ID exists in several accounts.
     #[arg(long, value_name = "ACCOUNT")]
     pub account: Option<String>,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -138,34 +160,42 @@ pub struct SitesArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum SiteCommand {
-    /// List sites: how each is, what it leads, who is there.
+    /// List sites with their health, Raft leaderships, conversations and agents.
     List {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Empty a site for maintenance: others lead its cells, its clients are sent elsewhere, its votes go to a site that
-    /// has room.
+    /// Drain a site for maintenance or evacuation.
+    ///
+    /// Transfers leadership of its cells, moves its clients to other sites, and moves its voters to
+    /// a site with spare capacity.
     Drain {
         #[command(flatten)]
         empty: EmptyArgs,
-        /// Send its clients elsewhere one after the other within this time.
-        #[arg(long, default_value = "1m", value_parser = super::operate::lasting, value_name = "TIME")]
+        /// Period over which to move clients gradually to other sites.
+        #[arg(long, default_value = "1m", value_parser = super::operate::lasting, value_name = "DURATION")]
         spread: Duration,
+        /// Move all clients immediately, for example to evacuate a building.
+        #[arg(long, conflicts_with = "spread")]
+        now: bool,
     },
-    /// Empty a site at once: for a building that has to be left.
-    Close(EmptyArgs),
-    /// Let a site that was emptied, or was down, lead its cells and take clients again.
+    /// Return a drained or recovered site to service, so that it leads its cells and accepts
+    /// clients.
     Open(ServeAgainArgs),
-    /// Have others take over for good what a site had that never comes back. What was said in its cells stays.
+    /// Permanently replace a site that will not return.
+    ///
+    /// The conversations in its cells are preserved.
     Replace(SiteReplaceArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct SiteReplaceArgs {
-    /// The site that is lost, by its name.
+    /// Name of the lost site.
     pub site: String,
-    /// Another site that takes over; all nodes of the lost one go. Without it those go that do not answer, and nodes of the
-    /// same site take over that have joined since.
+    /// Site that takes over. All nodes of the lost site are removed.
+    ///
+    /// Without this option, only unreachable nodes are removed, and newly joined nodes at the same
+    /// site take over.
     #[arg(
         long = "with",
         default_value = "",
@@ -185,19 +215,21 @@ pub struct LayoutArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum LayoutCommand {
-    /// Show where each cell votes, and would with what is staged.
+    /// Show the voter sites of each cell and any staged changes.
     Show {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Stage other sites for a cell. Nothing moves until it is applied.
+    /// Stage new voter sites for a cell.
+    ///
+    /// Nothing changes until you run `antiphon layout apply`.
     Assign {
-        /// The cell, as `antiphon status` names it.
+        /// Cell name, as shown by `antiphon status`.
         cell: String,
-        /// A site that votes: three or five of them, the cell's home among them.
-        #[arg(long = "site", value_name = "SITE", required_unless_present = "any")]
+        /// Voter site. Repeat for three or five sites, including the cell's home site.
+        #[arg(long = "site", value_name = "SITE", required_unless_present = "auto")]
         sites: Vec<String>,
-        /// Leave the choice to the cluster.
+        /// Let the cluster choose the voter sites.
         #[arg(long, conflicts_with = "sites")]
         any: bool,
         #[command(flatten)]
@@ -205,11 +237,11 @@ pub enum LayoutCommand {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Bring what is staged into force and wait until the votes have moved.
+    /// Apply the staged layout and wait until the voters have moved.
     Apply(LayoutApplyArgs),
-    /// Drop what is staged; with --to, stage what was in force before.
+    /// Discard staged changes, or stage an earlier layout with --to.
     Revert {
-        /// The version whose content is wanted; `antiphon layout history` lists them.
+        /// Layout version to restore, as listed by `antiphon layout history`.
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
         #[command(flatten)]
@@ -217,7 +249,7 @@ pub enum LayoutCommand {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// List the layouts that are kept, newest first.
+    /// List retained layout versions, newest first.
     History {
         #[command(flatten)]
         reach: ReachArgs,
@@ -226,7 +258,7 @@ pub enum LayoutCommand {
 
 #[derive(Debug, Args)]
 pub struct LayoutApplyArgs {
-    /// The version that is staged, as `antiphon layout show` names it.
+    /// Staged version to apply, as shown by `antiphon layout show`.
     #[arg(long, value_name = "VERSION")]
     pub version: u64,
     #[command(flatten)]
@@ -241,17 +273,19 @@ pub struct DrillArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum DrillCommand {
-    /// Cut a site off from everybody, as a loss of power would, and let it come back by itself. Measured are how long
-    /// conversations were interrupted, what was lost, and what it cost those who wait. Ctrl-C ends it before its time, and
-    /// so does the loss of another site.
+    /// Simulate the outage of a site and measure the failover.
+    ///
+    /// Isolates the site as if it had lost power, then restores it automatically. Reports how long
+    /// conversations were interrupted, whether data was lost, and the effect on wait times. The
+    /// drill ends early if you press Ctrl-C or another site fails.
     Site(DrillSiteArgs),
-    /// End a drill before its time, from any machine.
+    /// End a running drill early. Works from any machine.
     End(DrillEndArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct DrillEndArgs {
-    /// The site that is away.
+    /// Site that the drill has isolated.
     #[arg(long, value_name = "SITE")]
     pub site: String,
     #[command(flatten)]
@@ -260,16 +294,17 @@ pub struct DrillEndArgs {
 
 #[derive(Debug, Args)]
 pub struct DrillSiteArgs {
-    /// The site.
+    /// Site to isolate.
     #[arg(long, value_name = "SITE")]
     pub site: String,
-    /// How long it is away, 10s to 8m.
-    #[arg(long = "for", default_value = "1m", value_parser = super::operate::lasting, value_name = "TIME")]
+    /// Length of the outage, from 10s to 8m.
+    #[arg(long = "for", default_value = "1m", value_parser = super::operate::lasting, value_name = "DURATION")]
     pub lasts: Duration,
-    /// Keep the result in this file, and compare with the last one there; without it in the user's own state folder.
+    /// Save the result to this file and compare it with the previous result there. Defaults to a
+    /// file in the user's state directory.
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -278,9 +313,9 @@ pub struct DrillSiteArgs {
 
 #[derive(Debug, Args)]
 pub struct EmptyArgs {
-    /// Its name.
+    /// Name of the node or site to drain.
     pub name: String,
-    /// Why, for the record and for everybody who asks.
+    /// Reason for the drain. It is recorded and shown to other users.
     #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = super::hands::words)]
     pub reason: String,
     #[command(flatten)]
@@ -289,7 +324,7 @@ pub struct EmptyArgs {
 
 #[derive(Debug, Args)]
 pub struct ServeAgainArgs {
-    /// Its name.
+    /// Name of the node or site to resume.
     pub name: String,
     #[command(flatten)]
     pub once: OnceArgs,
@@ -299,7 +334,7 @@ pub struct ServeAgainArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeRemoveArgs {
-    /// The node by its name.
+    /// Name of the node to remove.
     pub node: String,
     #[command(flatten)]
     pub act: LongActArgs,

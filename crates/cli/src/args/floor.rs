@@ -1,6 +1,6 @@
-//! Arguments of `antiphon floor` and `antiphon shift`.
-//! Promise: every command that changes the plan can be asked for without a question (`--yes`).
-//! Not here: what the commands do (`crate::floor`).
+//! Arguments of `antiphon routing`, `antiphon intents` and `antiphon shift`.
+//!
+//! Every command that changes the routing configuration accepts `--yes` for use in scripts.
 
 use std::path::PathBuf;
 
@@ -16,47 +16,48 @@ pub struct FloorArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum FloorCommand {
-    /// Print the plan in force.
+    /// Print the active routing configuration.
     Show {
-        /// An earlier version that is still kept.
+        /// Print this retained version instead. 0 means the active version.
         #[arg(long, default_value_t = 0)]
         version: u64,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Check a plan and say what applying it would change.
+    /// Validate a routing configuration and summarize what it would change.
     Check {
-        /// The plan; `-` reads it from standard input.
+        /// Routing configuration file, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Show key by key what applying a plan would change; ends with 3 when it would change something.
+    /// Compare a routing configuration with the active one, key by key.
+    ///
+    /// Exits with code 3 if they differ.
     Diff {
-        /// The plan; `-` reads it from standard input.
+        /// Routing configuration file, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Measure how well intents are told apart by their phrases: a fifth is kept back and asked.
-    Assess(AssessArgs),
-    /// List the versions that are kept, newest first, with who applied each and what it changed.
+    /// List retained versions with their authors and changes, newest first.
     History {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Bring the content of an earlier version into force, as a new version.
+    /// Restore an earlier routing configuration as a new version.
     Revert {
-        /// The version whose content is wanted; without it the one before the one in force.
+        /// Version to restore. Defaults to the one before the active version.
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
-        /// The version in force that is to be replaced; without it the one in force now.
+        /// Fail unless this version is active. Defaults to the version that is active when the
+        /// command starts.
         #[arg(long, value_name = "VERSION")]
         expect: Option<u64>,
-        /// Show what would change, change nothing.
+        /// Show the changes without applying them.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -64,17 +65,18 @@ pub enum FloorCommand {
         #[command(flatten)]
         reach: ReachArgs,
     },
-    /// Bring a plan into force.
+    /// Apply a routing configuration to the cluster.
     Apply {
-        /// The plan; `-` reads it from standard input.
+        /// Routing configuration file, or `-` for standard input.
         file: PathBuf,
-        /// The version that it was made against; without it the one in force now.
-        #[arg(long)]
+        /// Fail unless this version is active. Defaults to the version that is active when the
+        /// command starts.
+        #[arg(long, value_name = "VERSION")]
         expect: Option<u64>,
-        /// Check alone, change nothing.
+        /// Validate the file and show the changes without applying them.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -85,11 +87,26 @@ pub enum FloorCommand {
 }
 
 #[derive(Debug, Args)]
+pub struct IntentsArgs {
+    #[command(subcommand)]
+    pub command: IntentsCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum IntentsCommand {
+    /// Measure the accuracy of the intent classifier.
+    ///
+    /// Trains on 80% of the example phrases and tests on the remaining 20%.
+    Evaluate(AssessArgs),
+}
+
+#[derive(Debug, Args)]
 pub struct AssessArgs {
-    /// The plan whose phrases are taken, `-` for standard input; without it the plan in force.
+    /// Routing configuration to read the phrases from, or `-` for standard input. Defaults to the
+    /// active configuration.
     #[arg(conflicts_with = "phrases")]
     pub file: Option<PathBuf>,
-    /// Take phrases that are in no plan yet: a table of comma-separated values with a phrase and its intent in each row.
+    /// Read the phrases from a CSV file instead, with a phrase and its intent in each row.
     #[arg(long, value_name = "FILE")]
     pub phrases: Option<PathBuf>,
     #[command(flatten)]
@@ -104,13 +121,15 @@ pub struct ShiftArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ShiftCommand {
-    /// Show where each shift stands; those in reserve who are off come first, the most rested ahead.
+    /// Show each agent's shift status.
+    ///
+    /// Off-duty reserve agents are listed first, starting with the most rested.
     Show {
-        /// At this moment in UTC, as 2026-12-19T08:30; without it now.
+        /// Show the status at this UTC time, such as 2026-12-19T08:30. Defaults to now.
         #[arg(long, value_name = "TIME", value_parser = crate::date::typed)]
         at: Option<u64>,
-        /// Only agents of this site.
-        #[arg(long, default_value = "")]
+        /// Filter by site.
+        #[arg(long, default_value = "", hide_default_value = true)]
         site: String,
         #[command(flatten)]
         reach: ReachArgs,

@@ -1,35 +1,37 @@
-//! Arguments of supervisors' acts: what each takes, and why it must say so.
-//! Promise: no act is parsed without a reason; each can be asked for again under the id of an earlier try.
-//! Not here: what an act does (`queue`, `agent`, `conversation`).
+//! Arguments of supervisor actions on queues, agents and conversations.
+//!
+//! Every action requires a reason and can be retried safely with the request ID of an earlier
+//! attempt. The actions are implemented in `queue`, `agent` and `conversation`.
 
 use clap::Args;
 
 use super::ReachArgs;
 
-/// How an act is told from its copies.
+/// The idempotency key of a request.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OnceArgs {
-    /// Ask again under the id of an earlier try that got no answer: nothing is done twice.
+    /// Idempotency key. To retry safely after a timeout, pass the request ID of the earlier
+    /// attempt.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "ID")]
     pub request_id: String,
 }
 
-/// A reason in words.
+/// Parses a reason. Trims whitespace and rejects blank text.
 pub fn words(text: &str) -> Result<String, String> {
     match text.trim() {
-        "" => Err("it takes words".to_owned()),
-        words => Ok(words.to_owned()),
+        "" => Err("the reason must not be blank".to_owned()),
+        reason => Ok(reason.to_owned()),
     }
 }
 
 #[derive(Debug, Args)]
 pub struct QueueActArgs {
-    /// The queue; the beginning of its name is enough.
+    /// Queue name or unique prefix.
     pub name: String,
-    /// Why, for the record and for everybody who asks.
+    /// Reason for the change. It is recorded and shown to other users.
     #[arg(long, value_name = "TEXT", value_parser = words)]
     pub reason: String,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -40,9 +42,9 @@ pub struct QueueActArgs {
 
 #[derive(Debug, Args)]
 pub struct AgentSetArgs {
-    /// The agent; the beginning of the name is enough.
+    /// Agent name or unique prefix.
     pub name: String,
-    /// Takes no more work, for this reason, which everybody sees beside the agent's name.
+    /// Stop offering conversations to the agent. REASON is shown next to the agent's name.
     #[arg(
         long,
         value_name = "REASON",
@@ -51,10 +53,10 @@ pub struct AgentSetArgs {
         value_parser = words
     )]
     pub not_ready: Option<String>,
-    /// Takes work again, unless the agent has chosen otherwise.
+    /// Clear a supervisor's not-ready status. A status that the agent chose still applies.
     #[arg(long)]
     pub ready: bool,
-    /// Why, for the record; without it the reason that everybody sees, if there is one.
+    /// Reason to record for auditing. Required with --ready. Defaults to the --not-ready reason.
     #[arg(
         long,
         value_name = "TEXT",
@@ -62,7 +64,7 @@ pub struct AgentSetArgs {
         value_parser = words
     )]
     pub reason: Option<String>,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -73,12 +75,12 @@ pub struct AgentSetArgs {
 
 #[derive(Debug, Args)]
 pub struct ActArgs {
-    /// The conversation; the beginning of its id is enough.
+    /// Conversation ID or unique prefix.
     pub id: String,
-    /// Why, for the record and for whoever takes it.
+    /// Reason for the action. It is recorded and shown to the next agent.
     #[arg(long, value_name = "TEXT", value_parser = words)]
     pub reason: String,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -93,19 +95,21 @@ pub struct PassOnArgs {
     pub act: ActArgs,
     #[command(flatten)]
     pub to: TargetArgs,
-    /// Wait in the agent's own line where the agent cannot take it now, or in a closed queue until it opens.
+    /// Wait if the target is unavailable: in the agent's personal queue, or in a closed queue until
+    /// it opens.
     #[arg(long)]
     pub wait: bool,
 }
 
-/// Whither: one of them.
+/// The target of a transfer. Exactly one option is required.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct TargetArgs {
-    /// To this line, with the full age; the beginning of the queue's name is enough.
+    /// Transfer to this queue (name or unique prefix). The conversation keeps its age for queue
+    /// ordering.
     #[arg(long, value_name = "QUEUE")]
     pub to_queue: Option<String>,
-    /// To this agent; the beginning of the name is enough.
+    /// Transfer to this agent (name or unique prefix).
     #[arg(long, value_name = "AGENT")]
     pub to_agent: Option<String>,
 }
@@ -114,10 +118,10 @@ pub struct TargetArgs {
 pub struct AssignArgs {
     #[command(flatten)]
     pub act: ActArgs,
-    /// To this agent; the beginning of the name is enough.
+    /// Offer to this agent (name or unique prefix).
     #[arg(long, value_name = "AGENT")]
     pub to_agent: String,
-    /// Wait in the agent's own line where the agent cannot take it now.
+    /// Wait in the agent's personal queue if the agent is unavailable.
     #[arg(long)]
     pub wait: bool,
 }
@@ -133,11 +137,11 @@ mod tests {
     }
 
     #[test]
-    fn an_act_that_takes_something_from_somebody_needs_a_reason_and_a_target() {
+    fn actions_require_reason_and_target() {
         for line in [
             "antiphon queue pause sales",
             "antiphon queue resume sales",
-            "antiphon conversation release c1-7",
+            "antiphon conversation unquarantine c1-7",
             "antiphon conversation close c1-7",
             "antiphon agent set ana --ready",
             "antiphon conversation requeue c1-7",
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_without_a_target_names_both_kinds() {
+    fn transfer_without_target_lists_both_options() {
         let refused = parse("antiphon conversation transfer c1-7 --reason x").unwrap_err();
         let said = refused.to_string();
         assert!(
@@ -162,8 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn blanks_are_no_reason_and_an_earlier_id_can_be_given() {
-        let parsed = |words: [&str; 7]| Cli::try_parse_from(words);
+    fn rejects_blank_reason_and_accepts_request_id() {
+        let parsed = |argv: [&str; 7]| Cli::try_parse_from(argv);
         let queue = |reason, id| {
             parsed([
                 "antiphon", "queue", "resume", "sales", "--reason", reason, id,
@@ -173,10 +177,10 @@ mod tests {
         let Ok(Command::Queue(args)) =
             queue(" it is over ", "--request-id=r-1").map(|cli| cli.command)
         else {
-            panic!("a queue was asked for")
+            panic!("expected the queue command")
         };
         let QueueCommand::Resume(resume) = args.command else {
-            panic!("to go on was asked for")
+            panic!("expected the resume subcommand")
         };
         let said = (resume.reason.as_str(), resume.once.request_id.as_str());
         assert_eq!(said, ("it is over", "r-1"));
@@ -187,17 +191,17 @@ mod tests {
     }
 
     #[test]
-    fn a_not_ready_is_its_own_reason_and_end_is_another_word_for_close() {
+    fn not_ready_needs_no_audit_reason_and_end_aliases_close() {
         let Ok(Command::Agent(args)) = parse("antiphon agent set ana --not-ready tea") else {
-            panic!("an agent was asked for")
+            panic!("expected the agent command")
         };
         let AgentCommand::Set(set) = args.command else {
-            panic!("to set was asked for")
+            panic!("expected the set subcommand")
         };
         assert_eq!((set.not_ready.as_deref(), set.reason), (Some("tea"), None));
         let Ok(Command::Conversation(args)) = parse("antiphon conversation end c1-7 --reason over")
         else {
-            panic!("a conversation was asked for")
+            panic!("expected the conversation command")
         };
         assert!(matches!(args.command, ConversationCommand::Close(_)));
     }

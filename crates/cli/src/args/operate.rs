@@ -1,6 +1,7 @@
-//! Arguments of an operator's own tools.
-//! Promise: none of them needs a cluster to be reached, unless it says so.
-//! Not here: what the tools do.
+//! Arguments of operator tools: `completion`, `man`, `config`, `log`, `report`, `support-bundle`
+//! and `whatif`.
+//!
+//! Only the commands that take `--addr` need a running cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,13 +13,13 @@ use super::{AtArgs, NodeArgs, Output, ReachArgs};
 
 #[derive(Debug, Args)]
 pub struct CompletionArgs {
-    /// The shell that is to complete.
+    /// Shell to generate the script for.
     pub shell: Shell,
 }
 
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// Write a page for each command into this folder.
+    /// Write one page per command to this directory.
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
 }
@@ -31,27 +32,29 @@ pub struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Print every key with its default.
+    /// Print every configuration key with its default value.
     Default,
-    /// Print the JSON Schema of the file, for editors.
+    /// Print the JSON Schema of the configuration file, for use in editors.
     Schema,
-    /// Check a configuration without starting anything.
+    /// Validate a node configuration without starting the node.
     Check {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Print the values that a node started here would have, where each comes from, and which a running node takes
-    /// over. No running node is asked.
+    /// Print the effective configuration for a node started on this machine.
+    ///
+    /// Shows the source of each value and whether it can be reloaded without a restart. Does not
+    /// contact a running node.
     Show {
         #[command(flatten)]
         node: NodeArgs,
-        /// The form of the answer.
+        /// Output format.
         #[arg(long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Let a running node read its configuration again, as SIGHUP does.
+    /// Reload the configuration of a running node. Equivalent to sending SIGHUP.
     Reload {
-        /// The node by its name; without it the one at the address.
+        /// Node name. Defaults to the node at --addr.
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
         #[command(flatten)]
@@ -67,17 +70,18 @@ pub struct LogArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Show what a node's log lets through, or change it for a while.
+    /// Show a node's log filter, or change it temporarily.
     Level {
-        /// A level, or levels of modules: `debug`, `info,raft=trace`. Without it the present one is shown.
+        /// New log level or per-module filter, such as `debug` or `info,raft=trace`. Omit it to
+        /// show the current filter.
         filter: Option<String>,
-        /// How long it holds, 1s to 24h; then the configured one holds again.
-        #[arg(long = "for", default_value = "15m", value_parser = lasting, value_name = "TIME")]
+        /// How long to apply the filter, from 1s to 24h. The configured filter is then restored.
+        #[arg(long = "for", default_value = "15m", value_parser = lasting, value_name = "DURATION")]
         lasts: Duration,
-        /// Let the configured one hold again at once.
+        /// Restore the configured filter immediately.
         #[arg(long, conflicts_with = "filter")]
         reset: bool,
-        /// The node by its name; without it the one at the address.
+        /// Node name. Defaults to the node at --addr.
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
         #[command(flatten)]
@@ -85,115 +89,111 @@ pub enum LogCommand {
     },
 }
 
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct ReportArgs {
-    #[command(subcommand)]
-    pub command: Option<ReportCommand>,
-    #[command(flatten)]
-    pub sums: SumsArgs,
-}
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReportByArg {
-    /// The queue that a conversation was in last.
+    /// The last queue that the conversation was in.
     #[default]
     Queue,
-    /// The site of the customer.
+    /// The customer's site.
     Site,
-    /// The agents who worked on it, each with that agent's share of the work.
+    /// Each agent who handled the conversation, with their share of the handle time.
     Agent,
-    /// The channel.
+    /// The conversation's channel.
     Channel,
-    /// Each of its topics.
+    /// Each topic of the conversation.
     Topic,
-    /// What was known of the customer, as `level=gold`.
+    /// Each customer attribute, such as `level=gold`.
     Attribute,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReportOutput {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Table,
-    /// For spreadsheets: sums, times in milliseconds.
+    /// CSV for spreadsheets, with raw totals and durations in milliseconds.
     Csv,
-    /// The names of the API, for programs.
+    /// JSON for scripts, with the field names of the API.
     Json,
 }
 
-/// What ended on which days. Days are those of UTC.
+/// Arguments of `antiphon report`. Days are UTC days.
 #[derive(Debug, Args)]
 pub struct SumsArgs {
-    /// By what it is summed up.
+    /// Dimension to group by.
     #[arg(long, value_enum, default_value_t)]
     pub by: ReportByArg,
-    /// One of these, day by day; without it all of them, each with its days together.
+    /// Show one row per day for this queue, site, agent or other group. By default, each group has
+    /// one row for the whole period.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub name: String,
-    /// How many days, up to and with today.
+    /// Number of days to include, ending today.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: u32,
-    /// From this day on, as 2026-12-19.
-    #[arg(long, value_name = "DAY", value_parser = crate::date::typed, conflicts_with = "days")]
+    /// First day to include (UTC), such as 2026-12-19.
+    #[arg(long, value_name = "DATE", value_parser = crate::date::typed, conflicts_with = "days")]
     pub from: Option<u64>,
-    /// Up to and with this day; without it today.
-    #[arg(long, value_name = "DAY", value_parser = crate::date::typed, requires = "from")]
+    /// Last day to include (UTC). Defaults to today.
+    #[arg(long, value_name = "DATE", value_parser = crate::date::typed, requires = "from")]
     pub to: Option<u64>,
-    /// One time for the service level of all: 10s, 20s, 30s, 1m, 2m or 5m. Without it queues are measured by their own time and
-    /// definition, all else by 20s.
-    #[arg(long, value_parser = lasting, value_name = "TIME")]
+    /// Service level threshold for all rows: 10s, 20s, 30s, 1m, 2m or 5m.
+    ///
+    /// By default, each queue uses its own threshold and formula, and other dimensions use 20s.
+    #[arg(long, value_parser = lasting, value_name = "DURATION")]
     pub within: Option<Duration>,
     #[command(flatten)]
     pub at: AtArgs,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: ReportOutput,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum ReportCommand {
-    /// Gather status, floor plan, and each node's configuration, log and figures into one file. No text of a
-    /// conversation and no secret is in it; the names of agents and queues are.
-    Save {
-        /// The file, which must not exist; without it antiphon-report-CLUSTER-SECONDS.tar.gz.
-        file: Option<PathBuf>,
-        #[command(flatten)]
-        reach: ReachArgs,
-    },
+#[derive(Debug, Args)]
+pub struct SupportBundleArgs {
+    /// Output file, which must not exist. Defaults to `antiphon-support-CLUSTER-TIMESTAMP.tar.gz`.
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub reach: ReachArgs,
 }
 
-/// Plays past days again with another floor plan: the same customers, agents, waits for an accept and work, served by the
-/// real machines. Reads a node's log and journal; nothing is changed.
+/// Arguments of `antiphon whatif`.
 #[derive(Debug, Args)]
 pub struct WhatifArgs {
-    /// The floor plan to be tried. Agents whom it alone has work their shifts; all others are there as they were.
+    /// Routing configuration to simulate.
+    ///
+    /// Agents who exist only in this configuration work their configured shifts. All other agents
+    /// are available at the times they really were.
     #[arg(long, value_name = "FILE")]
     pub floor: PathBuf,
-    /// Customers who came then or later: a moment in UTC, as 2026-12-19 or 2026-12-19T08:30.
+    /// Include customers who arrived at or after this UTC time, such as 2026-12-19 or
+    /// 2026-12-19T08:30.
     #[arg(long, value_name = "TIME", value_parser = crate::date::typed)]
     pub from: u64,
-    /// And before this moment; without it now.
+    /// Include customers who arrived before this UTC time. Defaults to now.
     #[arg(long, value_name = "TIME", value_parser = crate::date::typed)]
     pub to: Option<u64>,
-    /// The data directory of a node that does not run, or a copy of one; without it that of the configuration. Where there
-    /// are more than three sites no node has all cells: give those of several nodes.
+    /// Data directory of a stopped node, or a copy of one. Defaults to the configured data
+    /// directory.
+    ///
+    /// With more than three sites, no single node stores every cell. Repeat this option to read
+    /// from several nodes.
     #[arg(long, value_name = "DIR")]
     pub data: Vec<PathBuf>,
-    /// The configuration file that names the data directory; without it `antiphon.toml`, where there is one.
+    /// Node configuration file that specifies the data directory. Defaults to `antiphon.toml` if
+    /// that file exists.
     #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// From one site to another and back, 1 to 1000 ms.
+    /// Simulated round-trip time between sites, from 1 to 1000 ms.
     #[arg(long, default_value_t = 100, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub round_trip_ms: u32,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
-/// Reads `90s`, `15m`, `2h`.
+/// Parses a duration from 1 second to 24 hours, such as `90s`, `15m` or `2h`.
 pub(super) fn lasting(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a time such as 90s, 15m or 2h");
+    let wrong = || format!("`{text}` is not a valid duration; expected a value such as 90s, 15m or 2h");
     let unit = text.chars().last().ok_or_else(wrong)?;
     let seconds = match unit {
         's' => 1,
@@ -206,7 +206,7 @@ pub(super) fn lasting(text: &str) -> Result<Duration, String> {
     let lasts = count.checked_mul(seconds).ok_or_else(wrong)?;
     match lasts {
         1..=86_400 => Ok(Duration::from_secs(lasts)),
-        _ => Err(format!("`{text}` lies outside 1s to 24h")),
+        _ => Err(format!("`{text}` is out of range; expected 1s to 24h")),
     }
 }
 
@@ -217,13 +217,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_past_day_is_played_again_from_several_directories_or_that_of_the_configuration() {
+    fn whatif_accepts_zero_or_more_data_directories() {
         let data = |more: &str| {
-            let line = "antiphon whatif --floor new.toml --from 2026-12-19 --to 2026-12-20";
+            let line = "antiphon whatif --routing new.toml --from 2026-12-19 --to 2026-12-20";
             let words = line.split_whitespace().chain(more.split_whitespace());
             let cli = crate::args::Cli::try_parse_from(words).unwrap();
             let crate::args::Command::Whatif(args) = cli.command else {
-                panic!("whatif was asked for")
+                panic!("expected the whatif command")
             };
             args.data
         };
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_has_a_number_a_unit_and_a_bound() {
+    fn duration_requires_number_and_unit_within_range() {
         assert_eq!(lasting("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(lasting("24h"), Ok(Duration::from_secs(86_400)));
         for text in [

@@ -1,6 +1,6 @@
-//! Arguments of what plays dialogues and measures.
-//! Promise: every number that is accepted is within its bounds.
-//! Not here: playing (`replay`), measuring (`bench`).
+//! Arguments of `antiphon replay` and `antiphon bench`.
+//!
+//! Numeric limits are validated during parsing, so the commands can rely on them.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use clap::{Args, Subcommand};
 
 use super::{Output, ReachArgs};
 
-/// How fast dialogues are played.
+/// The playback speed of recorded conversations.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Speed {
-    /// Each turn as soon as the one before has arrived.
+    /// Sends each turn as soon as the previous one is delivered.
     Max,
-    /// So many times as fast as people type.
+    /// Plays at this multiple of human typing speed.
     Times(f64),
 }
 
@@ -22,28 +22,28 @@ fn speed(text: &str) -> Result<Speed, String> {
         "max" => Ok(Speed::Max),
         number => match number.parse::<f64>() {
             Ok(times) if times > 0.0 && times.is_finite() => Ok(Speed::Times(times)),
-            Ok(_) | Err(_) => Err(format!("`{number}` is neither a positive number nor `max`")),
+            Ok(_) | Err(_) => Err(format!("expected a positive number or `max`, got `{number}`")),
         },
     }
 }
 
 #[derive(Debug, Args)]
 pub struct ReplayArgs {
-    /// Dialogues, one JSON object a line.
+    /// Recorded conversations in JSON Lines format.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     #[command(flatten)]
     pub reach: ReachArgs,
-    /// At most so many agents of the plan take a seat.
+    /// Maximum number of agents from the routing configuration to log in.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub agents: Option<u32>,
-    /// Dialogues at a time.
+    /// Number of conversations to replay concurrently.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub concurrency: u32,
-    /// `max`, or how many times as fast as people type.
+    /// Playback speed: `max`, or a multiple of human typing speed.
     #[arg(long, default_value = "max", value_parser = speed, value_name = "X|max")]
     pub speed: Speed,
-    /// Do not ask first where customers are on the floor.
+    /// Skip the confirmation prompt when the cluster has live customers.
     #[arg(long)]
     pub yes: bool,
 }
@@ -56,103 +56,109 @@ pub struct BenchArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Acknowledged messages over streams, at the leader's node and at another one.
+    /// Measure throughput and latency of acknowledged messages, at the leader and at another node.
     Messages(MessagesArgs),
-    /// What idle, unread and flooding streams cost the servers and those beside them.
+    /// Measure how idle, stalled and flooding streams affect the servers and other clients.
     Streams(StreamsArgs),
-    /// Conversations that end and leave for the archive: memory, disk, lookups.
+    /// Measure the memory use, disk use and lookup latency of the conversation archive.
     Archive(ArchiveArgs),
-    /// What three sites in one process cost while nobody does anything: `dev --headless --no-demo`.
+    /// Measure the resource use of an idle three-site cluster (`dev --headless --no-demo`).
     Idle(IdleArgs),
-    /// How near four sites are to one floor: waits, abandonment and fairness under simulated time.
+    /// Compare routing across four sites with a single pooled site.
+    ///
+    /// Reports wait times, abandonment and fairness, using simulated time.
     Routing(RoutingArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct MessagesArgs {
-    /// Messages on the way at once, each in another conversation.
+    /// Number of concurrent in-flight messages, each in a different conversation.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4_096))]
     pub in_flight: u32,
-    /// How long is measured, after 2 s of warm-up.
+    /// Measurement time in seconds, after a 2 s warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
-    /// Open conversations.
+    /// Number of open conversations.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub conversations: u32,
-    /// Keep the nodes' data here instead of a folder that is removed at the end.
+    /// Keep node data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
 #[derive(Debug, Args)]
 pub struct StreamsArgs {
-    /// Idle streams, a hundred on a connection.
+    /// Number of idle streams, at 100 per connection.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..=20_000))]
     pub streams: u32,
-    /// How long each kind of load is measured, after 2 s of warm-up.
+    /// Measurement time in seconds for each type of load, after a 2 s warm-up.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
-    /// Keep the nodes' data here instead of a folder that is removed at the end.
+    /// Keep node data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
 #[derive(Debug, Args)]
 pub struct ArchiveArgs {
-    /// Dialogues whose turns are the texts, as for `replay`.
+    /// Recorded conversations to take message texts from, in the same format as for `replay`.
     #[arg(required = true, value_name = "FILE")]
     pub texts: Vec<PathBuf>,
-    /// Conversations that are opened, written in and ended.
+    /// Number of conversations to open, fill with messages and close.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2_000..=10_000_000))]
     pub conversations: u32,
-    /// Begin no more than so many a second; as many as the cluster takes where nothing is said.
+    /// Maximum number of conversations to open per second. Unlimited by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub per_second: Option<u32>,
-    /// Keep the nodes' data here instead of a folder that is removed at the end.
+    /// Keep node data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
 #[derive(Debug, Args)]
 pub struct IdleArgs {
-    /// How long is measured, after 10 s of rest.
+    /// Measurement time in seconds, after a 10 s settling period.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }
 
 #[derive(Debug, Args)]
 pub struct RoutingArgs {
-    /// Arrivals by time of day, a line for each day: `date`, then counts of equal parts. A small record is built in.
+    /// Arrival counts by time of day. Defaults to a small built-in sample.
+    ///
+    /// Each line covers one day: the date, followed by the arrival count for each equal interval of
+    /// that day.
     #[arg(long, value_name = "FILE")]
     pub arrivals: Option<PathBuf>,
-    /// Days that are played.
+    /// Number of days to simulate.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=366))]
     pub days: u32,
-    /// Agents of all four sites together; arrivals are scaled to them.
+    /// Total number of agents at the four sites. Arrivals are scaled to match.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(32..=4_000))]
     pub agents: u32,
-    /// Between any two sites, there and back, in milliseconds.
+    /// Round-trip time between any two sites, in milliseconds.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     pub round_trip_ms: u32,
-    /// What it costs to be served by another site, in milliseconds of waiting: `elsewhere` of a queue.
+    /// Cost of using an agent at another site, in milliseconds of waiting. Sets each queue's
+    /// `local_wait`.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=600_000))]
     pub elsewhere_ms: u32,
-    /// Of all that is drawn: one seed gives one report.
+    /// Random seed. The same seed produces the same report.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The form of the answer.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: Output,
 }

@@ -1,8 +1,9 @@
-//! Archive: conversations that are opened, written in and ended, one after the other, until all of
-//! them have left the state of the cell.
-//! Promise: three processes; everything goes through the public API; memory and disk are what the
-//! kernel and the nodes count; lookups are asked at the leader's node and at another one.
-//! Not here: the store of the archive alone (its own benchmark), the processes (`cluster`).
+//! Archive benchmark: opens, writes to and closes conversations, then waits until all of them have
+//! been archived and evicted from the cell's state.
+//!
+//! The benchmark runs three server processes (see `cluster`) and uses only the public API. The
+//! kernel reports memory usage and the nodes report disk usage. Lookups are timed on the leader's
+//! node and on a follower. The archive store has a separate benchmark of its own.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,70 +25,72 @@ use crate::args::ArchiveArgs;
 use crate::replay::dialogue::Dialogue;
 use crate::replay::figures::{Spread, Times};
 
-/// Conversations under way at once.
+/// Number of conversations in progress at the same time.
 const AT_ONCE: usize = 192;
-/// Connections that they share.
+/// Number of connections that the conversations share.
 const CONNECTIONS: usize = 4;
-/// Messages of each: the one that opens it, and those that follow.
+/// Messages per conversation, including the opening message.
 const MESSAGES: usize = 5;
-/// One call, refusals for a full archive and their waits included.
+/// Timeout for one call, including retries while the archive applies backpressure.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// A refused call is tried again after this.
+/// Delay before a refused call is retried.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Looks at memory during the load.
+/// Number of memory samples taken during the load.
 const LOOKS: u64 = 10;
-/// Lookups of each kind at each node.
+/// Number of lookups of each kind on each node.
 const LOOKUPS: usize = 2_000;
-/// The youngest rest for ten minutes before they are sealed, and then leave in seconds.
+/// Timeout for archiving all conversations. A closed conversation stays in the state for ten
+/// minutes before it is sealed, and is evicted a few seconds later.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(15 * 60);
 
-/// Memory of the three servers, in MiB, when so much of the load was done.
+/// A sample of server memory usage, taken partway through the load.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Look {
-    /// Conversations that had ended.
+    /// Number of conversations closed so far.
     pub ended: u64,
-    /// Of those, how many had not left the state at the node that keeps most: they rest for ten minutes.
+    /// Number of closed conversations that are not yet archived, on the node with the largest
+    /// backlog. Closed conversations stay in the state for ten minutes.
     pub resting: u64,
-    /// What the server that has most had resident.
+    /// The largest resident set size among the servers, in MiB.
     pub rss_mib: f64,
 }
 
-/// Lookups at one node.
+/// Archive lookup latencies on one node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Lookups {
-    /// A transcript by its conversation's id.
+    /// Latency of fetching a transcript by conversation ID.
     pub by_id_ms: Spread,
-    /// The conversations of one customer.
+    /// Latency of searching for one customer's conversations.
     pub by_customer_ms: Spread,
 }
 
-/// The whole result.
+/// The result of the archive benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Conversations.
+    /// Total number of conversations.
     pub conversations: u64,
-    /// Messages of each.
+    /// Messages per conversation.
     pub messages_each: usize,
-    /// Bytes of text of each, on average.
+    /// Mean bytes of message text per conversation.
     pub text_bytes_each: u64,
-    /// Conversations opened, written in and ended in a second.
+    /// Conversations completed (opened, written to and closed) per second.
     pub ended_per_s: f64,
-    /// Calls that were refused for a while and made again: opens because the archive was behind, others
-    /// because a quorum or a leader was missing.
+    /// Number of retries after a retryable error. Opens are refused while the archive has a
+    /// backlog, and other calls while there is no quorum or leader.
     pub made_again: u64,
-    /// Memory by and by.
+    /// Memory samples in chronological order.
     pub memory: Vec<Look>,
-    /// Seconds from the last end until everything had left at every node.
+    /// Seconds from the last close until every node had archived every conversation.
     pub left_after_s: f64,
-    /// Bytes of the archive for each conversation at the node that takes most.
+    /// Archive size per conversation in bytes, on the node with the largest archive.
     pub disk_bytes_each: f64,
-    /// At the leader's node.
+    /// Lookup latencies on the leader's node.
     pub leader_node: Lookups,
-    /// At another one.
+    /// Lookup latencies on a follower.
     pub other_node: Lookups,
 }
 
-/// Runs the whole benchmark.
+/// Runs the archive benchmark, using the turns of `dialogues` as message texts.
 pub async fn run(args: &ArchiveArgs, dialogues: &[Arc<Dialogue>]) -> anyhow::Result<Report> {
     let turns = dialogues.iter().flat_map(|dialogue| &dialogue.turns);
     let texts = turns.map(|turn| turn.text.clone()).collect();
@@ -139,10 +142,10 @@ struct Load {
     made_again: AtomicU64,
 }
 
-/// A conversation that ended: its number, which names its customer, and its id.
+/// A closed conversation: its sequence number, from which the customer key is derived, and its ID.
 type Ended = (u64, String);
 
-/// All conversations; some of them for lookups, and the memory by and by.
+/// Runs all conversations. Returns a sample of them for the lookups, and the memory samples.
 async fn converse(
     load: &Arc<Load>,
     cluster: &LocalCluster,
@@ -198,19 +201,19 @@ async fn look(cluster: &LocalCluster, ended: u64) -> anyhow::Result<Look> {
 }
 
 impl Look {
-    /// In words.
+    /// Formats the sample as one line of text.
     pub fn told(&self) -> String {
         let Self {
             ended,
             resting,
             rss_mib,
         } = self;
-        format!("{ended} ended, {resting} of them not left yet: {rss_mib} MiB")
+        format!("{ended} closed, {resting} not yet archived: {rss_mib} MiB")
     }
 }
 
 impl Load {
-    /// Opens, writes, ends.
+    /// Opens a conversation, sends its messages and closes it. Returns the conversation ID.
     async fn one(&self, mut stub: Stub, number: u64) -> anyhow::Result<String> {
         let text = |at: usize| {
             let place = number as usize * MESSAGES + at;
@@ -251,7 +254,8 @@ impl Load {
         Ok(conversation_id)
     }
 
-    /// Makes a call, and again while it is refused for a while: that is how the archive holds the load back.
+    /// Makes a call and retries it on retryable errors, which is how the archive applies
+    /// backpressure. Fails after `CALL_TIMEOUT`.
     async fn call<R: Clone, T>(
         &self,
         stub: &mut Stub,
@@ -272,7 +276,7 @@ impl Load {
         };
         timeout(CALL_TIMEOUT, patient)
             .await
-            .context("a call was refused for a minute")?
+            .context("a call was still being refused after 60 s of retries")?
     }
 }
 
@@ -280,10 +284,10 @@ fn customer(number: u64) -> String {
     format!("customer-{number}")
 }
 
-/// Waits until every conversation is in every node's archive; after how many seconds.
+/// Waits until every node has archived `count` conversations. Returns the wait in seconds.
 async fn wait_until_left(cluster: &LocalCluster, count: u64) -> anyhow::Result<f64> {
     let began = Instant::now();
-    eprintln!("waiting until all have left the state");
+    eprintln!("waiting for all conversations to be archived");
     loop {
         let archives = archives(cluster).await?;
         if archives.len() == cluster.nodes.len()
@@ -294,7 +298,7 @@ async fn wait_until_left(cluster: &LocalCluster, count: u64) -> anyhow::Result<f
             return Ok(began.elapsed().as_secs_f64().round());
         }
         if began.elapsed() >= LEAVE_PATIENCE {
-            bail!("after {LEAVE_PATIENCE:?} the archives hold {archives:?}");
+            bail!("archiving did not finish within {LEAVE_PATIENCE:?}: {archives:?}");
         }
         sleep(Duration::from_secs(1)).await;
     }
@@ -319,14 +323,14 @@ fn is_message(item: &api::Item) -> bool {
     matches!(item.content, Some(item::Content::Message(_)))
 }
 
-/// Looks the kept ones up, one after the other, in an order that jumps.
+/// Times sequential lookups of the sampled conversations, in a scattered order.
 async fn look_up(at: &str, account: &str, ids: &[Ended]) -> anyhow::Result<Lookups> {
     let channels = load::connect(at, 1).await?;
     let channel = channels.into_iter().next().context("no connection")?;
     let (mut stub, mut floor) = (Stub::new(channel.clone()), FloorServiceClient::new(channel));
     let (mut by_id, mut by_customer) = (Times::default(), Times::default());
     for place in 0..ids.len() {
-        // A step that is prime to no small length visits far places one after the other.
+        // A large prime stride makes consecutive lookups hit distant parts of the archive.
         let (number, id) = &ids[place * 7_919 % ids.len()];
         let began = Instant::now();
         let request = api::GetTranscriptRequest {
@@ -337,7 +341,7 @@ async fn look_up(at: &str, account: &str, ids: &[Ended]) -> anyhow::Result<Looku
         by_id.add(began.elapsed());
         let messages = read.items.iter().filter(|item| is_message(item)).count();
         if messages != MESSAGES {
-            bail!("{id} holds {messages} messages after it left");
+            bail!("archived conversation {id} has an unexpected number of messages: {messages}");
         }
         let began = Instant::now();
         let request = api::SearchArchiveRequest {
@@ -349,7 +353,7 @@ async fn look_up(at: &str, account: &str, ids: &[Ended]) -> anyhow::Result<Looku
         by_customer.add(began.elapsed());
         let found = found.conversations.len();
         if found != 1 {
-            bail!("{found} conversations of {}", customer(*number));
+            bail!("found {found} conversations for {}, expected 1", customer(*number));
         }
     }
     Ok(Lookups {

@@ -1,8 +1,10 @@
-//! Cluster: `antiphon serve` processes, three on loopback or as many as are given places, with data in a folder of
-//! their own.
-//! Promise: ports are free ones of this machine; starting ends with a healthy cluster or with what the
-//! nodes said; a process that was started is killed and reaped at the end, whatever happens.
-//! Not here: what is asked of the cluster (`load`; the black-box tests and `chaos`, which share this file).
+//! A test cluster of `antiphon serve` processes, each with its own data directory.
+//!
+//! By default, three nodes run on free loopback ports. Callers can supply any number of node
+//! locations instead. Startup either yields a healthy cluster or fails with the nodes' logs. Every
+//! child process is killed and reaped when the cluster is dropped.
+//!
+//! The end-to-end tests and the `chaos` crate also include this file. Load generation is in `load`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -15,86 +17,88 @@ use client::{Client, Options, Seams, api};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-/// Three nodes found a cluster in a second or two; a busy machine takes ten times as long.
+/// Timeout for cluster startup. Three nodes bootstrap in a second or two, but a busy machine can
+/// take ten times as long.
 pub const START_PATIENCE: Duration = Duration::from_secs(30);
-/// A node that is taken out gives its votes away one group after the other.
+/// Timeout for removing a node, which hands over its voter roles one group at a time.
 const REMOVE_PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks.
+/// Interval between status polls.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// A node asks all others before it answers, and waits a second for one that is not there.
+/// Timeout for a status call. A node queries all its peers before it responds, and waits one second
+/// for an unreachable peer.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
-/// A failure shows so much of what each node said.
+/// Maximum bytes of each node's log to include in an error.
 const SHOWN_BYTES: usize = 6_000;
 
-/// Sites and regions of the nodes, as the sample floor plan names them.
+/// The nodes' sites and regions, as named in the sample routing configuration.
 pub const SITES: [(&str, &str); 3] = [("fra", "eu"), ("sha", "cn"), ("iad", "us")];
 
-/// One node of the cluster.
+/// One node of a `LocalCluster`.
 pub struct LocalNode {
-    /// Its name, `fra-n1`.
+    /// The node name, such as `fra-n1`.
     pub name: String,
-    /// host:port for clients.
+    /// The client API address, as `host:port`.
     pub api: String,
-    /// host:port for nodes.
+    /// The address for peer traffic, as `host:port`.
     pub peer: String,
-    /// host:port for metrics.
+    /// The admin address, which serves metrics, as `host:port`.
     pub admin: String,
-    /// Its configuration.
+    /// The path of the configuration file.
     pub config: PathBuf,
-    /// Its data.
+    /// The path of the data directory.
     pub data: PathBuf,
     log: PathBuf,
     child: Option<Child>,
     place: Place,
 }
 
-/// Where a node runs.
+/// Describes where a node runs and how to launch it there.
 #[derive(Clone, Default)]
 pub struct Place {
-    /// Its site.
+    /// The site name.
     pub site: String,
-    /// The region of its site.
+    /// The site's region.
     pub region: String,
-    /// Its name.
+    /// The node name.
     pub node: String,
-    /// Its address there; free ports of loopback where there is none.
+    /// The node's IP address. If `None`, the node uses free loopback ports.
     pub ip: Option<IpAddr>,
-    /// So much above the usual ports are its own, where another node has the same address.
+    /// Offset added to the default ports, for nodes that share an IP address.
     pub ports_above: u16,
-    /// Words before its command: what runs a process in that place.
+    /// Command prefix that launches a process at this location. Empty to run the binary directly.
     pub command: Vec<String>,
-    /// What its environment has besides.
+    /// Additional environment variables for the process.
     pub env: Vec<(String, String)>,
-    /// How it is asked from here, where it is not asked as everybody is.
+    /// Client dependencies for connecting to this node, if the defaults cannot reach it.
     pub seams: Option<Seams>,
 }
 
-/// Three nodes.
+/// A cluster of server processes on this machine.
 pub struct LocalCluster {
     binary: PathBuf,
-    /// Lines of every node's configuration: the file that it starts from lacks them.
+    /// Overrides passed to every node with `--set`. They are not in the configuration files.
     set: Vec<String>,
-    /// The nodes, in the order in which they joined.
+    /// The nodes, in join order.
     pub nodes: Vec<LocalNode>,
 }
 
-/// How a cluster is set up.
+/// Options for starting a `LocalCluster`.
 #[derive(Clone, Default)]
 pub struct Setup {
-    /// Where the nodes are; three sites on loopback without them.
+    /// The node locations. If empty, three sites run on loopback.
     pub places: Vec<Place>,
-    /// The timing profile; `lan` where none is named.
+    /// The timing profile. Defaults to `lan`.
     pub profile: Option<String>,
-    /// All sites share one cell; else each has its own.
+    /// Whether all sites share one cell instead of having one each.
     pub one_cell: bool,
-    /// The first floor plan; the sample without it.
+    /// The initial routing configuration file. Defaults to the sample configuration.
     pub floor: Option<PathBuf>,
-    /// Lines that every node's configuration gets, `section.key=value`.
+    /// Configuration overrides for every node, as `section.key=value`.
     pub set: Vec<String>,
 }
 
 impl LocalCluster {
-    /// Founds a cluster of `binary` in `dir` and waits until it is healthy.
+    /// Bootstraps a cluster of `binary` processes in `dir` and waits until it is healthy.
     pub async fn start(binary: &Path, dir: &Path, setup: &Setup) -> anyhow::Result<Self> {
         let mut cluster = Self {
             binary: binary.to_owned(),
@@ -126,16 +130,17 @@ impl LocalCluster {
             command.arg("--one-cell");
         }
         if let Some(floor) = &setup.floor {
-            command.arg("--floor").arg(floor);
+            command.arg("--routing").arg(floor);
         }
         let status = command.status().await?;
         if !status.success() {
-            bail!("`antiphon init` ended with {status}\n{}", self.logs());
+            bail!("`antiphon init` failed with {status}\n{}", self.logs());
         }
         Ok(())
     }
 
-    /// Joins and runs: `join` either goes on as the node or leaves that to `serve`.
+    /// Joins a node to the cluster through `seed` and waits until it responds. Starts `serve` if
+    /// the `join` process exits successfully instead of continuing as the node.
     async fn join(&mut self, (at, seed): (usize, usize)) -> anyhow::Result<()> {
         let seed = self.nodes[seed].peer.clone();
         let mut command = self.command(at, &["join", &seed]);
@@ -150,12 +155,12 @@ impl LocalCluster {
                     self.serve(at)?;
                     return self.answers(at, START_PATIENCE).await;
                 }
-                Some(status) => bail!("`antiphon join` ended with {status}\n{}", self.logs()),
+                Some(status) => bail!("`antiphon join` failed with {status}\n{}", self.logs()),
                 None if self.status(at).await.is_ok() => return Ok(()),
                 None => {}
             }
         }
-        bail!("`antiphon join` did not end in time\n{}", self.logs())
+        bail!("`antiphon join` timed out\n{}", self.logs())
     }
 
     fn command(&self, at: usize, words: &[&str]) -> Command {
@@ -172,14 +177,14 @@ impl LocalCluster {
         command
     }
 
-    /// Starts the process of a node that is a member.
+    /// Starts the process of a node that is already a cluster member.
     pub fn serve(&mut self, at: usize) -> anyhow::Result<()> {
         let mut command = self.command(at, &["serve"]);
         self.nodes[at].child = Some(command.spawn().context("cannot start the node")?);
         Ok(())
     }
 
-    /// Kills a node's process as a power cut would, and reaps it.
+    /// Kills a node's process with SIGKILL, to simulate a crash, and reaps it.
     pub async fn kill(&mut self, at: usize) -> anyhow::Result<()> {
         if let Some(mut child) = self.nodes[at].child.take()
             && child.try_wait()?.is_none()
@@ -189,8 +194,8 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Another node of a site, under the next name that nobody has had, with a folder and no process yet. `furnish` is given
-    /// the folder before anything is in it.
+    /// Prepares, but does not start, a new node at the same site as an existing one, under the next
+    /// unused name. Calls `prepare_dir` with the node's directory before anything is written to it.
     fn another(
         &self,
         at: usize,
@@ -202,10 +207,10 @@ impl LocalCluster {
             .data
             .ancestors()
             .nth(2)
-            .context("its folder has none above")?;
+            .context("the node directory has no parent")?;
         let mut names = (1..=u32::MAX).map(|number| format!("{}-n{number}", one.place.site));
         let node = names.find(|name| !dir.join(name).exists());
-        let node = node.context("every name was had")?;
+        let node = node.context("no unused node name is left")?;
         furnish(&dir.join(&node))?;
         let place = Place {
             node,
@@ -215,7 +220,7 @@ impl LocalCluster {
         LocalNode::prepare(dir, place)
     }
 
-    /// A new node joins at the site of another one, beside it: the last one of `nodes`.
+    /// Joins a new node at the same site as the node at index `sibling`, and appends it to `nodes`.
     pub async fn add(&mut self, beside: usize) -> anyhow::Result<()> {
         let ports_above = self.nodes[beside].place.ports_above + PORTS_OF_A_NODE;
         let added = self.another(beside, ports_above, |_| Ok(()))?;
@@ -223,8 +228,8 @@ impl LocalCluster {
         self.join((self.nodes.len() - 1, beside)).await
     }
 
-    /// Takes a node that runs out of the cluster for good, as an operator does, and ends it when it is out. Whoever joined
-    /// last has its number from then on.
+    /// Permanently removes a running node through the operator API, then kills its process. The
+    /// last entry of `nodes` takes over its index.
     pub async fn remove(&mut self, at: usize) -> anyhow::Result<()> {
         let name = self.nodes[at].name.clone();
         let others = (0..self.nodes.len()).filter(|other| *other != at);
@@ -249,7 +254,7 @@ impl LocalCluster {
             }
             if Instant::now() >= deadline {
                 bail!(
-                    "{name} is not out after {REMOVE_PATIENCE:?}\n{}",
+                    "{name} was not removed within {REMOVE_PATIENCE:?}\n{}",
                     self.logs()
                 );
             }
@@ -259,8 +264,11 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Gives a node up with all that it had: a new one joins in its place, under the next name. `furnish` is given its folder
-    /// before anything is in it. The name of the lost one, which is a member still.
+    /// Kills a node, abandons its data and joins a new node at the same index, under the next
+    /// unused name. Calls `prepare_dir` with the new node's directory before anything is written to
+    /// it.
+    ///
+    /// Returns the name of the old node, which is still a cluster member.
     pub async fn renew(
         &mut self,
         at: usize,
@@ -273,7 +281,8 @@ impl LocalCluster {
         Ok(lost)
     }
 
-    /// The same, and the new one has the votes of the lost one.
+    /// Replaces a node as `recreate` does, then removes the old node with the new one as its
+    /// successor, which takes over its voter roles.
     pub async fn replace(
         &mut self,
         at: usize,
@@ -291,53 +300,54 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Asks a node's process to end, as an init system does; how it ended.
+    /// Sends SIGTERM to a node's process, as an init system would, and returns its exit status.
     pub async fn terminate(&mut self, at: usize, within: Duration) -> anyhow::Result<ExitStatus> {
         let mut child = self.nodes[at]
             .child
             .take()
-            .context("the node does not run")?;
+            .context("the node is not running")?;
         let pid = child
             .id()
-            .context("the node has ended already")?
+            .context("the node has already exited")?
             .to_string();
         Command::new("kill").args(["-TERM", &pid]).status().await?;
         let waited = timeout(within, child.wait()).await;
         let ended =
-            waited.with_context(|| format!("it still runs after {within:?}\n{}", self.logs()));
+            waited.with_context(|| format!("the node is still running after {within:?}\n{}", self.logs()));
         Ok(ended??)
     }
 
-    /// The exit status of a node's process that is expected to end by itself.
+    /// Waits for a node's process to exit on its own and returns its exit status.
     pub async fn ends(&mut self, at: usize, within: Duration) -> anyhow::Result<ExitStatus> {
         let mut child = self.nodes[at]
             .child
             .take()
-            .context("the node does not run")?;
+            .context("the node is not running")?;
         let waited = timeout(within, child.wait()).await;
         let ended =
-            waited.with_context(|| format!("it still runs after {within:?}\n{}", self.logs()));
+            waited.with_context(|| format!("the node is still running after {within:?}\n{}", self.logs()));
         Ok(ended??)
     }
 
-    /// Whether the process of a node runs.
+    /// Returns true if the node's process is running.
     pub fn runs(&mut self, at: usize) -> bool {
         let child = self.nodes[at].child.as_mut();
         child.is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// The process of a node.
+    /// Returns the node's process ID, or `None` if it is not running.
     pub fn pid(&self, at: usize) -> Option<u32> {
         self.nodes[at].child.as_ref().and_then(Child::id)
     }
 
-    /// What a node answers about the cluster.
+    /// Fetches the cluster status from one node.
     pub async fn status(&self, at: usize) -> anyhow::Result<api::GetStatusResponse> {
         let operator = self.client(&[at])?.operator();
         Ok(operator.get_status(api::GetStatusRequest {}).await?)
     }
 
-    /// A client of these nodes alone that gives up soon: for looks, not for work.
+    /// Returns a client that connects only to `nodes`. Its timeout is short, which suits status
+    /// polls but not real traffic.
     pub fn client(&self, nodes: &[usize]) -> anyhow::Result<Client> {
         let options = Options {
             call_budget: LOOK_TIMEOUT,
@@ -350,12 +360,12 @@ impl LocalCluster {
         Ok(Client::connect_with(addresses, options, seams)?)
     }
 
-    /// All API addresses, in the order of the nodes.
+    /// Returns the API addresses of all nodes, in the order of `nodes`.
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.api.clone()).collect()
     }
 
-    /// Waits until a node answers.
+    /// Waits until a node responds to a status call.
     pub async fn answers(&self, at: usize, within: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + within;
         let mut look = every();
@@ -365,14 +375,14 @@ impl LocalCluster {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
                     let name = &self.nodes[at].name;
-                    bail!("{name} does not answer: {error:#}\n{}", self.logs());
+                    bail!("{name} is not responding: {error:#}\n{}", self.logs());
                 }
                 Err(_) => {}
             }
         }
     }
 
-    /// Waits until every node says that everything is as it should be.
+    /// Waits until every node reports that the cluster is healthy.
     pub async fn healthy(&self, within: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + within;
         let mut look = every();
@@ -393,18 +403,18 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Whether a status says that everything is as it should be, every node included.
+    /// Returns true if `status` reports a healthy cluster in which every node is reachable.
     pub fn is_healthy(&self, status: &api::GetStatusResponse) -> bool {
         let reachable = status.nodes.iter().filter(|node| node.reachable).count();
         status.health() == api::Health::Ok && reachable == self.nodes.len()
     }
 
-    /// The node that leads the first cell, by the word of a node that runs.
+    /// Returns the index of the node that leads the first cell, as reported by any running node.
     pub async fn leader(&self, within: Duration) -> anyhow::Result<usize> {
         self.leader_of(None, within).await
     }
 
-    /// The same of the cell of this name.
+    /// Returns the index of the node that leads `cell`, or the first cell if `cell` is `None`.
     pub async fn leader_of(&self, cell: Option<&str>, within: Duration) -> anyhow::Result<usize> {
         let deadline = Instant::now() + within;
         let mut look = every();
@@ -429,20 +439,20 @@ impl LocalCluster {
         bail!("the cell has no leader after {within:?}\n{}", self.logs())
     }
 
-    /// What a node printed so far.
+    /// Returns everything that a node has written to stdout and stderr so far.
     pub fn said(&self, at: usize) -> String {
         let read = std::fs::read(&self.nodes[at].log).unwrap_or_default();
         String::from_utf8_lossy(&read).into_owned()
     }
 
-    /// The end of what each node printed, for a failure's message.
+    /// Returns the tail of every node's log, for use in error messages.
     pub fn logs(&self) -> String {
         let tail = |at: usize| {
             let said = self.said(at);
             let from = said.len().saturating_sub(SHOWN_BYTES);
             let from = (from..=said.len()).find(|at| said.is_char_boundary(*at));
             format!(
-                "--- {} said:\n{}\n",
+                "--- log of {}:\n{}\n",
                 self.nodes[at].name,
                 &said[from.unwrap_or(0)..]
             )
@@ -471,7 +481,8 @@ impl LocalNode {
         Ok(node)
     }
 
-    /// Whether the cluster means it by a name. One whose data was damaged came back with its former id behind its own.
+    /// Returns true if `name` refers to this node. A node that rejoins after data corruption has
+    /// its former ID appended to its name.
     fn is_called(&self, name: &str) -> bool {
         let rest = name.strip_prefix(&self.name);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("-r"))
@@ -519,7 +530,8 @@ impl Place {
         }
     }
 
-    /// A node's usual port at its own address, or a free one of loopback.
+    /// Returns the node's IP address with the default `port` plus its offset, or a free loopback
+    /// port if the node has no IP address.
     fn address(&self, port: u16) -> anyhow::Result<String> {
         let address = match self.ip {
             Some(ip) => SocketAddr::new(ip, port + self.ports_above),
@@ -528,7 +540,7 @@ impl Place {
         Ok(address.to_string())
     }
 
-    /// A command that runs in the place.
+    /// Builds a command that runs `binary` at this location.
     pub fn run(&self, binary: &Path) -> Command {
         let mut command = match self.command.split_first() {
             None => Command::new(binary),
@@ -549,16 +561,17 @@ fn every() -> tokio::time::Interval {
     look
 }
 
-/// Between the ports of two nodes at one address.
+/// Port offset between two nodes that share an IP address.
 const PORTS_OF_A_NODE: u16 = 10;
 
-/// A port of loopback that nobody uses at present.
+/// Returns a loopback address whose port is currently unused.
 #[allow(
     clippy::disallowed_types,
-    reason = "the operating system is asked for a port; nothing is listened to"
+    reason = "the socket only checks that the port is free and never accepts connections"
 )]
 pub fn free_port() -> anyhow::Result<SocketAddr> {
-    // Each process begins at a place of its own; two that meet find the port taken and go on.
+    // Each process starts at a different offset. If two processes collide, the bind fails and the
+    // search continues.
     let begin = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
     for _ in 0..PORTS {
         let next = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
@@ -573,10 +586,10 @@ pub fn free_port() -> anyhow::Result<SocketAddr> {
     )
 }
 
-/// Below the range from which Linux takes the ports of outgoing connections (32768 and up): a port
-/// that is free here is not taken by a connection before its node listens.
+/// The lowest port to try. The range is below Linux's ephemeral ports (32768 and up), so an
+/// outgoing connection cannot take a port before its node listens on it.
 const FIRST_PORT: u16 = 12_000;
-/// How many ports are tried.
+/// Number of ports to try.
 const PORTS: u16 = 20_000;
-/// The next one to try in this process.
+/// Offset of the next port to try in this process.
 static NEXT_PORT: AtomicU16 = AtomicU16::new(0);

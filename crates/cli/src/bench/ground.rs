@@ -1,6 +1,8 @@
-//! Ground: where the nodes' data lies, and the floor plan under which load is made.
-//! Promise: data lies on a disk; the plan is the cluster's own, with other limits alone.
-//! Not here: the processes (`cluster`), the load (`load`).
+//! Benchmark setup: the data directory, the cluster and the routing configuration.
+//!
+//! Data is always stored on a disk, never on an in-memory file system. The routing configuration is
+//! the cluster's own, with only its limits changed. Processes are managed in `cluster`, and load is
+//! generated in `load`.
 
 use std::path::{Path, PathBuf};
 
@@ -10,25 +12,26 @@ use client::api;
 use super::cluster::{LocalCluster, SITES, Setup};
 use super::usage;
 
-/// Which limits the plan has.
+/// Selects the limits that the routing configuration enforces during a benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limits {
-    /// Neither customers nor lines are held back: what is measured is the machine.
+    /// Neither customer rate limits nor queue size limits apply, so the benchmark measures raw
+    /// capacity.
     Lifted,
-    /// Customers are held back as in a plan that says nothing of it; lines are not.
+    /// The default customer rate limit applies, but queue size limits do not.
     Customers,
 }
 
-/// A folder that is removed at the end, or the one that was asked for.
+/// The directory that holds the nodes' data.
 pub enum Dir {
-    /// Asked for, and kept.
+    /// A directory named by the user. It is kept after the benchmark.
     Kept(PathBuf),
-    /// Made here, and removed.
+    /// A temporary directory. It is removed on drop.
     Removed(tempfile::TempDir),
 }
 
 impl Dir {
-    /// Where it is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         match self {
             Self::Kept(path) => path,
@@ -37,13 +40,14 @@ impl Dir {
     }
 }
 
-/// The folder that was asked for, or a new one on a disk.
+/// Returns the requested directory, creating it if necessary, or a new temporary directory. Fails
+/// if the directory is not on a disk.
 pub fn data_dir(asked: Option<&Path>) -> anyhow::Result<Dir> {
     if let Some(path) = asked {
         std::fs::create_dir_all(path).with_context(|| format!("cannot use {}", path.display()))?;
         if !usage::is_on_disk(path) {
             bail!(
-                "{} is in memory: fsync there measures nothing",
+                "{} is on an in-memory file system, so fsync timings would be meaningless",
                 path.display()
             );
         }
@@ -51,26 +55,28 @@ pub fn data_dir(asked: Option<&Path>) -> anyhow::Result<Dir> {
     }
     let candidates = [std::env::temp_dir(), std::env::current_dir()?];
     let on_disk = candidates.iter().find(|dir| usage::is_on_disk(dir));
-    let on_disk = on_disk.context("no folder on a disk was found: name one with --data")?;
+    let on_disk = on_disk.context("found no directory on a disk; specify one with --data")?;
     let made = tempfile::Builder::new()
         .prefix("antiphon-bench-")
         .tempdir_in(on_disk);
-    Ok(Dir::Removed(made.context("cannot make a folder")?))
+    Ok(Dir::Removed(made.context("cannot create a temporary directory")?))
 }
 
-/// Measures on a cluster of this program whose data lies in `dir`; a failure shows what the nodes said.
+/// Starts a cluster of the current executable with its data in `dir` and runs `measure` on it.
+/// Errors include the nodes' logs.
 pub async fn on_cluster<T>(
     dir: &Path,
     measure: impl AsyncFnOnce(&mut LocalCluster) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let binary = std::env::current_exe().context("cannot find this program")?;
+    let binary = std::env::current_exe().context("cannot locate the current executable")?;
     eprintln!("starting three nodes in {}", dir.display());
     let mut cluster = LocalCluster::start(&binary, dir, &Setup::default()).await?;
     let measured = measure(&mut cluster).await;
-    measured.with_context(|| format!("the nodes said:\n{}", cluster.logs()))
+    measured.with_context(|| format!("node logs:\n{}", cluster.logs()))
 }
 
-/// Applies the plan with these limits; the account to write in on, whose customers begin in the first cell.
+/// Applies `limits` to the cluster's routing configuration. Returns a channel account whose
+/// conversations start in the first cell.
 pub async fn limit(cluster: &LocalCluster, limits: Limits) -> anyhow::Result<String> {
     let client = client::Client::connect(cluster.addresses(), client::Options::default())?;
     let operator = client.operator();
@@ -86,13 +92,13 @@ pub async fn limit(cluster: &LocalCluster, limits: Limits) -> anyhow::Result<Str
     };
     let applied = operator.apply_floor_plan(request).await?;
     if let Some(fault) = applied.faults.first() {
-        bail!("the plan with other limits was refused: {}", fault.message);
+        bail!("the routing configuration with benchmark limits was refused: {}", fault.message);
     }
     Ok(account)
 }
 
 fn limited(text: &str, limits: Limits) -> anyhow::Result<(String, String)> {
-    let mut plan: toml::Table = text.parse().context("the floor plan is not TOML")?;
+    let mut plan: toml::Table = text.parse().context("the routing configuration is not valid TOML")?;
     let policy = plan
         .entry("policy")
         .or_insert_with(|| toml::Value::Table(toml::Table::new()));
@@ -109,13 +115,13 @@ fn limited(text: &str, limits: Limits) -> anyhow::Result<(String, String)> {
         }
     }
     let [(first, _), ..] = SITES;
-    let accounts = plan.get("account").and_then(toml::Value::as_table);
+    let accounts = plan.get("channel_account").and_then(toml::Value::as_table);
     let mut accounts = accounts.into_iter().flatten();
     let of_first = accounts
         .find(|(_, account)| account.get("site").and_then(toml::Value::as_str) == Some(first));
     let account = of_first.map(|(name, _)| name.clone());
     let account =
-        account.with_context(|| format!("the floor plan has no channel account of {first}"))?;
+        account.with_context(|| format!("the routing configuration has no channel account at site {first}"))?;
     Ok((toml::to_string(&plan)?, account))
 }
 
@@ -124,8 +130,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_of_customers_and_lines_are_lifted() {
-        let text = "[account.app]\nsite = \"sha\"\n[account.web]\nsite = \"fra\"\n[queue.a]\nwaiting_max = 5\n";
+    fn lifts_customer_and_queue_limits() {
+        let text = "[channel_account.app]\nsite = \"sha\"\n[channel_account.web]\nsite = \"fra\"\n[queue.a]\nwaiting_max = 5\n";
         let (lifted, account) = limited(text, Limits::Lifted).unwrap();
         let plan: toml::Table = lifted.parse().unwrap();
         assert_eq!(account, "web");

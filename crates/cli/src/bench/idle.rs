@@ -1,7 +1,8 @@
-//! Idle: what three sites in one process cost while nobody does anything.
-//! Promise: the process is `dev --headless --no-demo` as anybody starts it, on ports of its own; processor time is
-//! what the kernel counts, its own included.
-//! Not here: three processes under load (`messages`, `streams`).
+//! Idle benchmark: measures the CPU and memory usage of three sites in one process with no traffic.
+//!
+//! The process is a plain `antiphon dev --headless --no-demo` on free ports. CPU time comes from
+//! the kernel and includes time spent in kernel mode. See `messages` and `streams` for benchmarks
+//! under load.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -17,23 +18,24 @@ use super::cluster::START_PATIENCE;
 use super::usage;
 use crate::args::IdleArgs;
 
-/// From the moment at which it is ready: caches are filled and the first rounds of every task are over.
+/// Warm-up time after the process is ready, during which caches fill and periodic tasks complete
+/// their first runs.
 const REST: Duration = Duration::from_secs(10);
-/// What it may take of one processor, in per cent.
+/// Target for maximum CPU usage, as a percentage of one core.
 const GOAL_PERCENT: f64 = 5.0;
 
-/// The whole result.
+/// The result of the idle benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Seconds measured.
+    /// Length of the measurement in seconds.
     pub seconds: f64,
-    /// Processor seconds in them, in user and kernel mode.
+    /// CPU seconds used during the measurement, in user and kernel mode.
     pub cpu_s: f64,
-    /// Of one processor, in per cent.
+    /// CPU usage as a percentage of one core.
     pub core_percent: f64,
-    /// What it may be.
+    /// The target maximum for `core_percent`.
     pub goal_percent: f64,
-    /// Memory that is resident at the end, in MiB.
+    /// Resident set size at the end of the measurement, in MiB.
     pub rss_mib: f64,
 }
 
@@ -48,49 +50,51 @@ impl Report {
         }
     }
 
-    /// The result for people.
+    /// Formats the report as one line of text.
     pub fn told(&self) -> String {
         let word = match self.core_percent <= self.goal_percent {
             true => "within",
             false => "over",
         };
         format!(
-            "three idle sites: {:.1}% of one processor ({:.2} CPU s in {:.0} s), {word} the goal of {:.0}%; {:.0} MiB",
+            "three idle sites: {:.1}% of one core ({:.2} CPU s in {:.0} s), {word} the target of \
+             {:.0}%; {:.0} MiB",
             self.core_percent, self.cpu_s, self.seconds, self.goal_percent, self.rss_mib
         )
     }
 }
 
-/// Runs the whole benchmark.
+/// Runs the idle benchmark.
 pub async fn run(args: &IdleArgs) -> anyhow::Result<Report> {
-    let binary = std::env::current_exe().context("cannot find this program")?;
+    let binary = std::env::current_exe().context("cannot locate the current executable")?;
     let mut child = ready(&binary).await?;
-    let pid = child.id().context("it has ended already")?;
+    let pid = child.id().context("`antiphon dev` has already exited")?;
     sleep(REST).await;
     let (before, begun) = (usage::cpu_s(pid), Instant::now());
     sleep(Duration::from_secs(args.seconds.into())).await;
     let (after, took) = (usage::cpu_s(pid), begun.elapsed());
     let rss_mib = usage::rss_mib(pid);
     if let Some(status) = child.try_wait()? {
-        bail!("it ended meanwhile with {status}");
+        bail!("`antiphon dev` exited during the measurement with {status}");
     }
     child.kill().await?;
     Ok(Report::new(after - before, took.as_secs_f64(), rss_mib))
 }
 
-/// Three sites in one process that take calls: it prints its addresses then.
+/// Starts `antiphon dev` and waits until it prints its addresses, which means that it accepts
+/// calls.
 async fn ready(binary: &Path) -> anyhow::Result<Child> {
     let mut command = Command::new(binary);
     command.args(["dev", "--headless", "--no-demo", "--port", "0"]);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn()?;
-    let said = child.stdout.take().context("it has no output")?;
+    let said = child.stdout.take().context("cannot read the output of `antiphon dev`")?;
     let mut lines = BufReader::new(said).lines();
     let first = timeout(START_PATIENCE, lines.next_line()).await;
-    let first = first.context("it is not ready in time")??;
+    let first = first.context("timed out waiting for `antiphon dev` to start")??;
     match first {
         Some(line) => eprintln!("measuring {}", line.trim()),
-        None => bail!("it ended with {}", child.wait().await?),
+        None => bail!("`antiphon dev` exited with {}", child.wait().await?),
     }
     Ok(child)
 }
@@ -100,11 +104,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_of_one_processor_is_held_against_the_goal() {
+    fn compares_cpu_usage_with_target() {
         let report = Report::new(3.0, 60.0, 70.0);
-        let told = "three idle sites: 5.0% of one processor (3.00 CPU s in 60 s), within the goal of 5%; 70 MiB";
+        let told = "three idle sites: 5.0% of one core (3.00 CPU s in 60 s), within the target of 5%; 70 MiB";
         assert_eq!(report.told(), told);
         let over = Report::new(3.1, 60.0, 70.0).told();
-        assert!(over.contains("over the goal"), "{over}");
+        assert!(over.contains("over the target"), "{over}");
     }
 }

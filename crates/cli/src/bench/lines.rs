@@ -1,7 +1,8 @@
-//! Lines: the conversations of the load and the messages on their way.
-//! Promise: a closed loop: at most one message on the way in a conversation, so many in all as were
-//! begun; conversations take turns; only what falls into the window is measured.
-//! Not here: streams (`load`).
+//! A closed-loop load generator: each acknowledgment triggers the next message.
+//!
+//! The total number of in-flight messages is constant, and each conversation has at most one.
+//! Conversations send in round-robin order. Latencies are recorded only during the measurement
+//! window. The streams are managed in `load`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,28 +15,29 @@ use tokio::time::{Instant, sleep};
 
 use crate::replay::figures::Times;
 
-/// Bytes of a message's text.
+/// Size of each message's text in bytes.
 pub const TEXT_BYTES: usize = 256;
-/// What is on the way at the end is answered within this.
+/// How long to wait for in-flight messages to be acknowledged when the load stops.
 pub const DRAIN: Duration = Duration::from_secs(10);
-/// An observer is at most so many messages of its conversation behind.
+/// Number of recent send times kept per conversation, and so the furthest that an observer can lag
+/// and still be measured.
 const RECENT: usize = 8;
 
-/// One conversation.
+/// The sending state of one conversation.
 struct Line {
     up: mpsc::Sender<api::AttachRequest>,
-    /// Numbers of its last messages, and when they were sent.
+    /// The numbers and send times of the most recent messages.
     recent: VecDeque<(u64, Instant)>,
-    /// The last item that was seen: where the next stream resumes.
+    /// The sequence number of the last item seen, from which the next stream resumes.
     cursor: u64,
 }
 
-/// What was measured in a window.
+/// The latencies recorded during one measurement window.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
-    /// Call to acknowledgement.
+    /// Latency from send to acknowledgment.
     pub ack: Times,
-    /// Call to receipt by an observer at another node.
+    /// Latency from send to delivery to an observer on another node.
     pub delivery: Times,
 }
 
@@ -49,7 +51,7 @@ struct State {
     fault: Option<String>,
 }
 
-/// All conversations; cheap to clone.
+/// A closed-loop load over a set of conversations. Clones share the same state.
 #[derive(Clone)]
 pub struct Lines {
     state: Arc<Mutex<State>>,
@@ -57,7 +59,8 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Lines that write into `ups`, and stand at `cursors`.
+    /// Creates a load from each conversation's request sender and cursor. Messages are numbered
+    /// from `first`.
     pub fn new(ups: Vec<(mpsc::Sender<api::AttachRequest>, u64)>, first: u64) -> Self {
         let lines: Vec<Line> = ups
             .into_iter()
@@ -86,7 +89,7 @@ impl Lines {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts `in_flight` messages on their way; each acknowledgement sends the next one, until they are
+    /// Sends `in_flight` messages. Each acknowledgment sends another message until the load is
     /// stopped.
     pub fn begin(&self, in_flight: usize) {
         let mut state = self.state();
@@ -96,12 +99,13 @@ impl Lines {
         }
     }
 
-    /// Sends nothing more.
+    /// Stops sending messages.
     pub fn stop(&self) {
         self.state().stopping = true;
     }
 
-    /// Sends nothing more, and waits for what is on the way, [`DRAIN`] at most.
+    /// Stops sending and waits for in-flight messages to be acknowledged. Fails after
+    /// `DRAIN_TIMEOUT`.
     pub async fn drain(&self) -> anyhow::Result<()> {
         self.stop();
         let deadline = Instant::now() + DRAIN;
@@ -117,33 +121,34 @@ impl Lines {
         Ok(())
     }
 
-    /// Messages on the way.
+    /// Returns the number of unacknowledged messages.
     pub fn on_way(&self) -> usize {
         self.state().on_way
     }
 
-    /// The number that the next message gets.
+    /// Returns the number that the next message will have.
     pub fn next_number(&self) -> u64 {
         self.state().next
     }
 
-    /// From now on what arrives is measured; gives what was measured until now.
+    /// Ends the current measurement window and returns its latencies. Starts a new window if `on`
+    /// is true.
     pub fn measure(&self, on: bool) -> Measured {
         let window = on.then(Measured::default);
         std::mem::replace(&mut self.state().measuring, window).unwrap_or_default()
     }
 
-    /// Where each line stands.
+    /// Returns the cursor of each conversation.
     pub fn cursors(&self) -> Vec<u64> {
-        self.state().lines.iter().map(|line| line.cursor).collect()
+        self.state().lines.iter().map(|of| of.cursor).collect()
     }
 
-    /// Why the load cannot go on, if it cannot.
+    /// Returns the first error that the load encountered, if any.
     pub fn fault(&self) -> Option<String> {
         self.state().fault.clone()
     }
 
-    /// The load cannot go on.
+    /// Records a fatal error. Errors are ignored once the load is stopping.
     pub fn fail(&self, why: String) {
         let mut state = self.state();
         if !state.stopping {
@@ -151,7 +156,7 @@ impl Lines {
         }
     }
 
-    /// A message was acknowledged.
+    /// Records an acknowledgment on the conversation at `index` and sends the next message.
     pub fn acked(&self, line: usize, sent: &api::SendResponse) {
         let now = Instant::now();
         let mut state = self.state();
@@ -168,7 +173,7 @@ impl Lines {
         self.send_next(state);
     }
 
-    /// An observer received a message.
+    /// Records that an observer received a message of the conversation at `index`.
     pub fn received(&self, line: usize, request_id: &str) {
         let now = Instant::now();
         let number = u64::from_str_radix(request_id, 16);
@@ -206,7 +211,7 @@ impl Lines {
         if of.up.try_send(api::AttachRequest { request }).is_err() {
             state
                 .fault
-                .get_or_insert("a stream takes no more".to_owned());
+                .get_or_insert("a request stream is full or closed".to_owned());
             return;
         }
         state.next += 1;
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn conversations_take_turns_and_none_has_two_messages_on_the_way() {
+    async fn sends_round_robin_with_one_message_in_flight_per_conversation() {
         let (ups, mut downs): (Vec<_>, Vec<_>) = (0..3)
             .map(|_| mpsc::channel(4))
             .map(|(up, down)| ((up, 0), down))
@@ -244,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_falls_into_the_window_is_measured() {
+    async fn records_latency_only_during_window() {
         let (up, _down) = mpsc::channel(8);
         let lines = Lines::new(vec![(up, 0)], 1);
         lines.begin(1);

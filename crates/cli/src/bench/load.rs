@@ -1,9 +1,11 @@
-//! Load: attach streams that write and observe.
-//! Promise: a hundred streams on a connection; one task for a stream, woken by its own messages alone;
-//! opening is over before anything is measured.
-//! The generated stubs are used without the SDK: it keeps a task, three queues and a time-out for each
-//! conversation, which would take the processor that the servers are to be measured on.
-//! Not here: which message is sent when (`lines`).
+//! Opens conversations and attaches the writer and observer streams that carry benchmark load.
+//!
+//! Each connection carries 100 streams. Each stream has one task, which only that stream's messages
+//! wake. Setup finishes before any measurement starts. `closed_loop` decides when each message is
+//! sent.
+//!
+//! This module uses the generated gRPC stubs directly. The SDK keeps a task, three queues and a
+//! timer per conversation, which would take CPU time away from the servers under test.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,39 +25,39 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::lines::Lines;
 
-/// The server allows 256.
+/// Streams per connection. The server allows up to 256.
 const STREAMS_PER_CONNECTION: usize = 100;
-/// One message and what little else goes up.
+/// Capacity of a stream's request channel: one message plus a little headroom.
 const UP_BOUND: usize = 4;
-/// Opens and attaches on the way at once while the load is set up.
+/// Maximum number of concurrent open or attach calls during setup.
 const SET_UP_AT_ONCE: usize = 128;
-/// One open or attach while the load is set up.
+/// Timeout for one open or attach call during setup.
 const SET_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client of customers' service on one connection.
+/// A `ConversationService` client on a single connection.
 pub type Stub = ConversationServiceClient<Channel>;
 
-/// A conversation of the load.
+/// A conversation opened for the benchmark.
 #[derive(Clone, Debug)]
 pub struct Opened {
-    /// Its id.
+    /// The ID of the conversation.
     pub conversation_id: String,
-    /// The last item that its streams have seen.
+    /// The sequence number of the last item that the conversation's streams have seen.
     pub cursor: u64,
 }
 
-/// A stream that is on.
+/// An established conversation stream.
 pub struct Attached {
-    /// What it says.
+    /// Sends requests to the server.
     pub up: mpsc::Sender<api::AttachRequest>,
-    /// What it is told.
+    /// Receives responses from the server.
     pub down: Streaming<api::AttachResponse>,
 }
 
-/// Streams that are read; dropping it ends them.
+/// The tasks that read the streams. Dropping them closes the streams.
 pub type Readers = Vec<AbortOnDrop<()>>;
 
-/// Opens so many conversations without a first message, of the customers from number `first` on.
+/// Opens `count` conversations without an initial message, for customers numbered from `first`.
 pub async fn open(
     address: &str,
     account: &str,
@@ -73,7 +75,7 @@ pub async fn open(
         };
         async move {
             let opened = timeout(SET_UP_TIMEOUT, stub.open(request)).await;
-            let opened = opened.context("an open was not answered")??.into_inner();
+            let opened = opened.context("timed out opening a conversation")??.into_inner();
             anyhow::Ok(Opened {
                 conversation_id: opened.conversation_id,
                 cursor: 0,
@@ -96,14 +98,15 @@ pub async fn attach(
         let stub = Stub::new(channels[at / STREAMS_PER_CONNECTION].clone());
         async move {
             let attached = timeout(SET_UP_TIMEOUT, attach_one(stub, opened, observe)).await;
-            attached.context("an attach was not answered")?
+            attached.context("timed out attaching a stream")?
         }
     });
     let attaching = futures::stream::iter(attaching).buffered(SET_UP_AT_ONCE);
     attaching.try_collect().await.context("attaching streams")
 }
 
-/// Connections of the kind that the servers use: a gateway in front of them would do the same.
+/// Opens `connections` connections (at least one) with the same TCP transport that the servers use,
+/// as a gateway in front of them would.
 pub async fn connect(address: &str, connections: usize) -> anyhow::Result<Vec<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let mut channels = Vec::new();
@@ -130,11 +133,12 @@ async fn attach_one(mut stub: Stub, opened: Opened, observe: bool) -> anyhow::Re
     let mut down = stub.attach(ReceiverStream::new(ups)).await?.into_inner();
     match down.message().await?.and_then(|first| first.response) {
         Some(attach_response::Response::Welcome(_)) => Ok(Attached { up, down }),
-        other => bail!("a stream began with {other:?}"),
+        other => bail!("expected a welcome as the first stream response, got {other:?}"),
     }
 }
 
-/// Lets the streams write: each belongs to the line of its index.
+/// Builds a closed loop that writes to the streams, and spawns a response reader for each. A
+/// stream's index is also its conversation's index in the loop.
 pub fn write(
     lane: &Lane,
     attached: Vec<Attached>,
@@ -155,7 +159,8 @@ pub fn write(
     (lines, readers)
 }
 
-/// Lets the streams observe: each belongs to the line that `line_of` names for its index.
+/// Spawns a task per observer stream to record deliveries. `conversation_index` maps a stream's
+/// index to its conversation's index in the closed loop.
 pub fn observe(
     lane: &Lane,
     attached: Vec<Attached>,
@@ -174,8 +179,8 @@ async fn read_answers(lines: Lines, line: usize, mut down: Streaming<api::Attach
     loop {
         let response = match down.message().await {
             Ok(Some(message)) => message.response,
-            Ok(None) => return lines.fail("a stream ended".to_owned()),
-            Err(status) => return lines.fail(format!("a stream broke: {status}")),
+            Ok(None) => return lines.fail("a stream closed unexpectedly".to_owned()),
+            Err(status) => return lines.fail(format!("a stream failed: {status}")),
         };
         match response {
             Some(Response::Sent(sent)) => lines.acked(line, &sent),
@@ -185,7 +190,7 @@ async fn read_answers(lines: Lines, line: usize, mut down: Streaming<api::Attach
             }
             Some(Response::Interrupted(_)) => lines.fail("the leader lost its quorum".to_owned()),
             Some(Response::Ended(ended)) => {
-                return lines.fail(format!("a stream was ended: {:?}", ended.reason()));
+                return lines.fail(format!("the server ended a stream: {:?}", ended.reason()));
             }
             _ => {}
         }
@@ -202,5 +207,5 @@ async fn read_items(lines: Lines, line: usize, mut attached: Attached) {
             lines.received(line, &message.request_id);
         }
     }
-    lines.fail("an observer's stream ended".to_owned());
+    lines.fail("an observer stream closed unexpectedly".to_owned());
 }

@@ -1,10 +1,14 @@
-//! Messages: acknowledged messages a second over attach streams, at the leader's node and elsewhere.
-//! Promise: three processes, data on a disk, fsync before each acknowledgement; all conversations are
-//! open and attached before the warm-up of 2 s; only then is measured.
-//! One conversation in ten is observed at another node for the time to receipt: all of them would
-//! double what the servers send, and a tenth is enough for percentiles. Conversations wait in a line
-//! without agents, so nothing but messages enters the log.
-//! Not here: streams (`load`), the closed loop (`lines`), the processes (`cluster`).
+//! Message benchmark: measures throughput and latency over conversation streams, on the leader's
+//! node and on a follower.
+//!
+//! Three server processes store their data on disk and fsync before each acknowledgment. All
+//! conversations are opened and attached before a 2 s warm-up, and measurement starts after it. The
+//! conversations wait in a queue without agents, so the log contains only messages.
+//!
+//! One conversation in ten has an observer on another node, which measures delivery latency. That
+//! is enough for percentiles, and observing all of them would double the servers' outbound traffic.
+//!
+//! See `load` for the streams, `closed_loop` for the send schedule and `cluster` for the processes.
 
 use std::time::Duration;
 
@@ -21,49 +25,50 @@ use super::usage;
 use crate::args::MessagesArgs;
 use crate::replay::figures::Spread;
 
-/// Before anything is measured.
+/// How long the load runs before measurement starts.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// One conversation in so many is observed.
+/// One in this many conversations has an observer.
 const OBSERVED_OF: usize = 10;
 
-/// What was measured with writers at one node.
+/// The measurements taken with all writers connected to one node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Figures {
-    /// Acknowledged messages in a second.
+    /// Acknowledged messages per second.
     pub acked_per_s: f64,
-    /// Call to acknowledgement.
+    /// Latency from send to acknowledgment.
     pub ack_ms: Spread,
-    /// Call to receipt by an observer at another node.
+    /// Latency from send to delivery to an observer on another node.
     pub delivery_ms: Spread,
-    /// Processor seconds of all three servers for a thousand acknowledged messages.
+    /// Total CPU seconds used by the three servers per 1,000 acknowledged messages.
     pub server_cpu_s_per_1000: f64,
-    /// The most memory that one server had resident.
+    /// The largest peak resident set size among the servers, in MiB.
     pub peak_rss_mib: f64,
-    /// Processors that this generator kept busy, of those of the machine.
+    /// Mean number of CPU cores used by the load generator.
     pub generator_cpus: f64,
 }
 
-/// The whole result.
+/// The result of the message benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Messages on the way at once.
+    /// Number of messages in flight at the same time.
     pub in_flight: u32,
-    /// Open conversations.
+    /// Number of open conversations.
     pub conversations: u32,
-    /// Seconds measured.
+    /// Length of each measurement window in seconds.
     pub seconds: u32,
-    /// Writers at the leader's node.
+    /// Measurements with the writers on the leader's node.
     #[serde(flatten)]
     pub leader_node: Figures,
-    /// Writers at another node.
+    /// Measurements with the writers on a follower.
     pub other_node: Figures,
 }
 
-/// Runs the whole benchmark.
+/// Runs the message benchmark.
 pub async fn run(args: &MessagesArgs, lane: &Lane) -> anyhow::Result<Report> {
     if args.conversations < args.in_flight {
         bail!(
-            "a conversation carries one message at a time: give as many conversations as messages in flight"
+            "--conversations must be at least --in-flight, because each conversation has at most \
+             one message in flight"
         );
     }
     let dir = ground::data_dir(args.data.as_deref())?;
@@ -95,7 +100,7 @@ async fn measure_both(
     let leader_node = stage.measure(leader, other).await?;
     let other_node = stage.measure(other, third).await?;
     if cluster.leader(START_PATIENCE).await? != leader {
-        bail!("the leader changed while it was measured");
+        bail!("the leader changed during the measurement");
     }
     Ok(Report {
         in_flight: args.in_flight,
@@ -111,16 +116,17 @@ struct Stage<'a> {
     lane: &'a Lane,
     cluster: &'a LocalCluster,
     opened: Vec<Opened>,
-    /// The number of the next message: ids do not repeat between the two rounds.
+    /// The number of the next message. It carries over between the two rounds so that request IDs
+    /// stay unique.
     next: u64,
 }
 
 impl Stage<'_> {
-    /// Writers at one node, observers at another.
+    /// Runs one round with the writers on one node and the observers on another.
     async fn measure(&mut self, writers_at: usize, observers_at: usize) -> anyhow::Result<Figures> {
         let nodes = &self.cluster.nodes;
         eprintln!(
-            "attaching at {}, observing at {}",
+            "attaching writers to {} and observers to {}",
             nodes[writers_at].name, nodes[observers_at].name
         );
         let writers = load::attach(&nodes[writers_at].api, self.opened.clone(), false).await?;
@@ -143,7 +149,7 @@ impl Stage<'_> {
         for _ in 0..self.args.seconds {
             sleep(Duration::from_secs(1)).await;
             if let Some(fault) = lines.fault() {
-                bail!("the load cannot go on: {fault}");
+                bail!("the load failed: {fault}");
             }
         }
         let measured = lines.measure(false);
@@ -170,7 +176,7 @@ impl Stage<'_> {
         (0..self.cluster.nodes.len()).filter_map(|at| self.cluster.pid(at))
     }
 
-    /// Processor seconds of the servers, and of this process.
+    /// Returns the CPU seconds used so far by the servers and by this process.
     fn cpu(&self) -> (f64, f64) {
         (
             self.pids().map(usage::cpu_s).sum(),
@@ -178,7 +184,7 @@ impl Stage<'_> {
         )
     }
 
-    /// Waits for what is on the way, and keeps where the conversations stand.
+    /// Waits for in-flight messages, saves the conversations' cursors and closes the streams.
     async fn finish(
         &mut self,
         lines: &Lines,

@@ -1,12 +1,13 @@
-//! Benchmarks of a whole cluster: processes of this program on this machine. And of routing, which needs none.
-//! Promise: what is measured is what a figure is defined by; the generator's own share of the
-//! processor is part of the result.
-//! Not here: benchmarks of one crate (`benches` of that crate).
+//! `antiphon bench`: benchmarks of a whole cluster of local server processes, and a routing
+//! benchmark that needs no servers.
+//!
+//! Each result is measured directly, according to its definition, and the load generator's own CPU
+//! usage is reported too. Microbenchmarks are in the `benches` directory of each crate.
 
 mod archive;
 #[allow(
     dead_code,
-    reason = "shared with the black-box tests, which use another part of it"
+    reason = "shared with the end-to-end tests, which use other parts of it"
 )]
 pub mod cluster;
 mod ground;
@@ -28,7 +29,7 @@ use crate::replay::dialogue;
 use crate::replay::figures::Spread;
 use crate::terminal::Terminal;
 
-/// Runs a benchmark.
+/// Runs the selected benchmark and prints its report.
 pub async fn run(args: BenchArgs, terminal: Terminal) -> Result<Exit, Failure> {
     match args.command {
         BenchCommand::Messages(args) => {
@@ -56,11 +57,11 @@ pub async fn run(args: BenchArgs, terminal: Terminal) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// The generator runs on one thread: threads of it that hand work to each other would cost the
-/// servers more than they give.
+/// Runs the load generator on a single-threaded runtime. Handing work between generator threads
+/// would take more CPU from the servers than it gains.
 #[allow(
     clippy::disallowed_methods,
-    reason = "the generator has a runtime of its own; this thread has nothing else to do"
+    reason = "the load generator has its own runtime, and this thread has nothing else to do"
 )]
 fn on_one_thread<T>(run: impl AsyncFnOnce(Lane) -> anyhow::Result<T>) -> anyhow::Result<T> {
     tokio::task::block_in_place(|| {
@@ -79,7 +80,7 @@ fn print<T: Serialize>(
 ) -> anyhow::Result<()> {
     match output {
         Output::Json => outln!("{}", serde_json::to_string(report)?),
-        Output::Table => lines(report).iter().for_each(|line| outln!("{line}")),
+        Output::Table => lines(report).iter().for_each(|text| outln!("{text}")),
     }
     Ok(())
 }
@@ -87,7 +88,7 @@ fn print<T: Serialize>(
 fn messages_lines(report: &messages::Report) -> Vec<String> {
     let sides = [
         ("leader's node", &report.leader_node),
-        ("another node", &report.other_node),
+        ("follower node", &report.other_node),
     ];
     let lines = sides.map(|(name, figures)| {
         [
@@ -107,53 +108,53 @@ fn streams_lines(report: &streams::Report) -> Vec<String> {
     let of = |name: &str, beside: &streams::Beside, more: String| {
         [
             format!(
-                "{name}: servers' memory grew by {:.1} MiB{more}",
+                "{name}: server memory grew by {:.1} MiB{more}",
                 beside.grown_mib
             ),
             format!(
-                "  writers beside  {:.0}/s   {}",
+                "  writers  {:.0}/s   {}",
                 beside.acked_per_s,
                 line(&beside.ack_ms)
             ),
         ]
     };
-    let idle = |idle: &streams::Idle| format!(", {:.0} bytes a stream", idle.bytes_each);
+    let idle = |idle: &streams::Idle| format!(", {:.0} bytes per stream", idle.bytes_each);
     let unread = &report.unread;
     let flood = &report.flood;
     let lines = [
-        of("writers alone", &report.alone, String::new()),
+        of("writers only", &report.alone, String::new()),
         of(
-            &format!("{} idle streams at the leader's node", report.streams),
+            &format!("{} idle streams on the leader's node", report.streams),
             &report.idle_at_leader.beside,
             idle(&report.idle_at_leader),
         ),
         of(
-            &format!("{} idle streams at another node", report.streams),
+            &format!("{} idle streams on a follower node", report.streams),
             &report.idle_elsewhere.beside,
             idle(&report.idle_elsewhere),
         ),
         of(
             &format!(
-                "{} streams that nobody reads, {} bytes of text each",
+                "{} unread streams, {} bytes of text each",
                 unread.streams, unread.text_bytes_each
             ),
             &unread.beside,
-            format!(", {} ended as too slow", unread.ended_slow),
+            format!(", {} disconnected as slow consumers", unread.ended_slow),
         ),
         of(
-            "writers alone, customers held back as by default",
+            "writers only, with the default customer rate limit",
             &report.alone_limited,
             String::new(),
         ),
         of(
-            &format!("{} streams that flood", flood.streams),
+            &format!("{} flooding streams", flood.streams),
             &flood.beside,
-            format!(", {} taken, {} refused", flood.acked, flood.refused),
+            format!(", {} messages accepted, {} refused", flood.acked, flood.refused),
         ),
     ];
     let moved = &report.moved;
     let again = format!(
-        "{} streams whose node is killed work again after  {}",
+        "failover of {} streams after their node is killed  {}",
         moved.streams,
         line(&moved.again_ms)
     );
@@ -162,8 +163,7 @@ fn streams_lines(report: &streams::Report) -> Vec<String> {
 
 fn archive_lines(report: &archive::Report) -> Vec<String> {
     let mut lines = vec![format!(
-        "{} conversations, {} messages and {} bytes of text each: {:.0} ended in a second, {} calls \
-         made again",
+        "{} conversations, {} messages and {} bytes of text each: {:.0} closed/s, {} retries",
         report.conversations,
         report.messages_each,
         report.text_bytes_each,
@@ -173,14 +173,14 @@ fn archive_lines(report: &archive::Report) -> Vec<String> {
     let looks = report.memory.iter();
     lines.extend(looks.map(|look| format!("  {}", look.told())));
     lines.push(format!(
-        "all had left {:.0} s after the last end; {:.0} bytes of disk each",
+        "all archived {:.0} s after the last close; {:.0} bytes on disk per conversation",
         report.left_after_s, report.disk_bytes_each
     ));
     for (name, lookups) in [
         ("leader's node", &report.leader_node),
-        ("another node", &report.other_node),
+        ("follower node", &report.other_node),
     ] {
-        lines.push(format!("{name}: by id        {}", line(&lookups.by_id_ms)));
+        lines.push(format!("{name}: by ID        {}", line(&lookups.by_id_ms)));
         lines.push(format!("  by customer  {}", line(&lookups.by_customer_ms)));
     }
     lines

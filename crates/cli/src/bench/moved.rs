@@ -1,6 +1,8 @@
-//! Streams that lose their node: how soon each of many goes on at another one.
-//! Promise: customers of the SDK as a gateway has them, a hundred streams on a connection; nothing else is asked meanwhile.
-//! Not here: streams that stay (`streams`).
+//! Stream failover benchmark: measures how quickly streams resume on another node after their node
+//! is killed.
+//!
+//! The streams use the SDK as a gateway would, with 100 streams per connection. There is no other
+//! traffic. See `streams` for the other stream benchmarks.
 
 use std::time::Duration;
 
@@ -15,19 +17,19 @@ use super::ground::{self, Limits};
 use super::load;
 use crate::replay::figures::{Spread, Times};
 
-/// Streams that are not on again by then are lost.
+/// Timeout for all streams to connect or reconnect.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What becomes of the streams of a node that is killed.
+/// The result of the stream failover benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Moved {
-    /// Streams.
+    /// Number of streams.
     pub streams: u32,
-    /// From the kill until a stream works at another node.
+    /// Time from the kill until a stream resumes on another node.
     pub again_ms: Spread,
 }
 
-/// Attaches so many streams to a node that does not lead, and kills it.
+/// Attaches `streams` streams to a follower, kills it, and measures how long each takes to resume.
 pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result<Moved> {
     let account = ground::limit(cluster, Limits::Lifted).await?;
     let leader = cluster.leader(START_PATIENCE).await?;
@@ -37,7 +39,7 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     let mut addresses = cluster.addresses();
     addresses.rotate_left(lost);
     let customers = Client::connect(addresses, Options::default())?.customer();
-    eprintln!("attaching {streams} streams at {at}, which is killed then");
+    eprintln!("attaching {streams} streams to {at}, then killing that node");
     let attach = |one: &load::Opened| customers.attach(&one.conversation_id, 0);
     let mut attached: Vec<Conversation> = opened.iter().map(attach).collect();
     let on = attached.iter_mut().map(works);
@@ -58,14 +60,14 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     })
 }
 
-/// Waits until a stream works, at first or again.
+/// Waits until the stream connects or reconnects.
 async fn works(conversation: &mut Conversation) -> anyhow::Result<()> {
     loop {
         match conversation.next().await {
             Some(Event::Resumed { .. }) => return Ok(()),
-            Some(Event::Ended(error)) => bail!("a stream ended for good: {error}"),
+            Some(Event::Ended(error)) => bail!("a stream failed permanently: {error}"),
             Some(_) => {}
-            None => bail!("a stream is over"),
+            None => bail!("a stream closed unexpectedly"),
         }
     }
 }

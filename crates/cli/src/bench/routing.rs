@@ -1,6 +1,8 @@
-//! Routing: four sites served by the real machines and routers, beside sites apart and one line for all.
-//! Promise: no node is started and nothing is waited for; one seed gives one report.
-//! Not here: the scenario and its figures (`rehearsal`).
+//! Routing benchmark: simulates four sites with the real state machines and routers, and compares
+//! the result with isolated sites and with a single pooled queue.
+//!
+//! The benchmark starts no nodes and never waits in real time. The same seed always produces the
+//! same report. The scenario and its metrics are defined in the `whatif` crate.
 
 use anyhow::Context as _;
 use rehearsal::figures::Figures;
@@ -14,7 +16,7 @@ use crate::args::RoutingArgs;
 use crate::progress::Progress;
 use crate::terminal::Terminal;
 
-/// Runs the whole benchmark.
+/// Runs the routing benchmark.
 pub fn run(args: &RoutingArgs, terminal: Terminal) -> anyhow::Result<Report> {
     let days = match &args.arrivals {
         Some(file) => {
@@ -34,20 +36,20 @@ pub fn run(args: &RoutingArgs, terminal: Terminal) -> anyhow::Result<Report> {
         },
         links: Links {
             round_trip_ms,
-            // An entry is durable when another site has it.
+            // An entry commits once another site has it, which takes one round trip.
             commit_ms: round_trip_ms,
         },
     };
     let progress = Progress::new(terminal);
     let tell = |done| {
         progress.tell(done, || {
-            format!("playing the floor with all sites and with one less: {done} %")
+            format!("simulating with all sites and with one site lost: {done}%")
         })
     };
     Ok(rehearsal::routing::run(&settings, &days, &tell))
 }
 
-/// The report for people.
+/// Formats the report as lines of text.
 pub fn lines(report: &Report) -> Vec<String> {
     let Report {
         agents,
@@ -57,7 +59,8 @@ pub fn lines(report: &Report) -> Vec<String> {
         ..
     } = report;
     let mut lines = vec![format!(
-        "{customers} customers in {days} days, {agents} agents at four sites, {round_trip_ms} ms there and back"
+        "{customers} customers in {days} days, {agents} agents at four sites, round-trip time \
+         {round_trip_ms} ms"
     )];
     lines.extend(compared(&report.compared));
     lines.push("one site without agents:".to_owned());
@@ -68,33 +71,33 @@ pub fn lines(report: &Report) -> Vec<String> {
     lines
 }
 
-/// What the closed forms say beside what was played.
+/// Formats the Erlang formula predictions and the corresponding simulated results.
 fn closed_forms(forms: &ClosedForms) -> Vec<String> {
     let one_line = &forms.one_line;
     let beside = |Beside { formula, served }: Beside| {
         format!(
-            "{:.1} % by formula, {:.1} % served",
+            "{:.1}% predicted, {:.1}% simulated",
             100.0 * formula,
             100.0 * served
         )
     };
     vec![
         format!(
-            "one line by Erlang-A, half an hour at a time, if everybody spoke all languages: {:.1} % left, {:.1} % over 20 s; by \
-             Erlang-C, if nobody left: {:.1} % over 20 s",
+            "pooled queue per half hour, if all agents spoke all languages: Erlang A: {:.1}% \
+             abandoned, {:.1}% over 20 s; Erlang C (no abandonment): {:.1}% over 20 s",
             100.0 * one_line.abandoned,
             100.0 * one_line.over_20_s,
             100.0 * one_line.patient_over_20_s
         ),
         format!(
-            "a steady line: within 20 s {}; who leave {}",
+            "steady-state queue: answered within 20 s {}; abandoned {}",
             beside(forms.erlang_c_within_20_s),
             beside(forms.erlang_a_abandoned)
         ),
     ]
 }
 
-/// A figure with what it is to be: `missed  gain of one line: mean wait   0.940, at least 0.950`.
+/// Formats a goal as one line: `met` or `missed`, the metric, its value and its bounds.
 fn goal(goal: &Goal) -> String {
     let number = |number: f64| match number.fract() == 0.0 {
         true => format!("{number}"),
@@ -117,7 +120,8 @@ fn goal(goal: &Goal) -> String {
 fn compared(compared: &Compared) -> Vec<String> {
     let of = |name: &str, figures: &Figures| {
         format!(
-            "  {name:<11} {:5.1} % left   {:6.1} s mean wait   {:5.1} % over 20 s   {:5.1} % served elsewhere",
+            "  {name:<11} {:5.1}% abandoned   {:6.1} s mean wait   {:5.1}% over 20 s   {:5.1}% \
+             served remotely",
             100.0 * figures.abandoned,
             figures.mean_wait_s,
             100.0 * figures.over_20_s,
@@ -126,15 +130,16 @@ fn compared(compared: &Compared) -> Vec<String> {
     };
     let efficiency = &compared.pooling_efficiency;
     vec![
-        of("sites apart", &compared.isolated),
-        of("one line", &compared.pooled),
-        of("ours", &compared.ours),
+        of("isolated", &compared.isolated),
+        of("pooled", &compared.pooled),
+        of("antiphon", &compared.ours),
         format!(
-            "  of what one line gains: {:.3} of those who left, {:.3} of the wait, {:.3} of waits over 20 s",
+            "  pooling efficiency: {:.3} for abandonment, {:.3} for mean wait, {:.3} for waits over 20 s",
             efficiency.abandoned, efficiency.mean_wait, efficiency.over_20_s
         ),
         format!(
-            "  served elsewhere: {:.1} % fewer than in one line that does not prefer near agents, which has {:.1} %",
+            "  served remotely: {:.1}% fewer than in a pooled queue without a preference for \
+             local agents, which serves {:.1}% remotely",
             100.0 * compared.fewer_remote,
             100.0 * compared.blind_remote_share
         ),
@@ -146,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_goal_says_whether_it_is_met_and_what_it_is() {
+    fn goal_line_shows_outcome_value_and_bounds() {
         let told = |is, at_most| {
             let told = goal(&Goal {
                 figure: "a share",

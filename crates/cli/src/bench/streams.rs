@@ -1,7 +1,11 @@
-//! Streams: what idle, unread and flooding streams cost the servers, and the clients beside them.
-//! Promise: three processes; each kind of load comes alone, beside the same writers in a closed loop;
-//! memory is what the kernel counts as resident, before the load and at its highest during it.
-//! Not here: streams (`load`), the closed loop (`lines`), the processes (`cluster`).
+//! Stream benchmark: measures what idle, unread and flooding streams cost the servers, and how they
+//! affect other clients.
+//!
+//! Three server processes run each kind of load separately, alongside the same closed-loop writers.
+//! Memory growth is the difference between the resident set size before the load and its peak
+//! during the load.
+//!
+//! See `load` for the streams, `closed_loop` for the writers and `cluster` for the processes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,102 +26,102 @@ use super::usage;
 use crate::args::StreamsArgs;
 use crate::replay::figures::Spread;
 
-/// Conversations of the writers beside whom everything else happens.
+/// Number of conversations used by the background writers, which run in every scenario.
 const WRITERS: usize = 4_000;
-/// Messages of theirs on the way at once.
+/// Number of messages that the background writers keep in flight.
 const IN_FLIGHT: usize = 16;
-/// The same where customers are held back: so few that none of them writes as often as is allowed, 16
-/// times in ten seconds.
+/// Number of messages in flight when the customer rate limit applies. It is low enough that no
+/// customer reaches the limit of 16 messages in ten seconds.
 const IN_FLIGHT_LIMITED: usize = 2;
-/// Conversations that are written in as fast as they answer, each with [`UNREAD_EACH`] observers.
+/// Number of conversations that are written to at full speed, each with [`UNREAD_EACH`] observers.
 const TALKERS: usize = 4;
-/// Streams of one of them that are never read; a conversation takes 64.
+/// Number of unread streams per busy conversation. A conversation allows up to 64 streams.
 const UNREAD_EACH: usize = 60;
-/// Streams that write without waiting for an answer.
+/// Number of streams that send without waiting for acknowledgments.
 const FLOODERS: usize = 16;
-/// Before anything is measured.
+/// How long the writers run before measurement starts.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Between two looks at the servers' memory.
+/// Interval between samples of server memory.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// After a load, until the servers have given back what they give back.
+/// Pause between phases that lets server memory usage stabilize.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// The writers, and the servers' memory, beside one kind of load.
+/// The performance of the background writers and the growth of server memory during one scenario.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Beside {
-    /// The writers' acknowledged messages in a second.
+    /// The writers' acknowledged messages per second.
     pub acked_per_s: f64,
-    /// Their time from call to acknowledgement.
+    /// The writers' latency from send to acknowledgment.
     pub ack_ms: Spread,
-    /// What all three servers had resident at their highest, above what they had before the load.
+    /// Peak total resident set size of the three servers minus its value before the load, in MiB.
     pub grown_mib: f64,
 }
 
-/// Streams on which nothing happens.
+/// The result of the scenario with idle streams.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Idle {
-    /// The writers meanwhile.
+    /// The background writers' performance during the scenario.
     #[serde(flatten)]
     pub beside: Beside,
-    /// Bytes that all three servers took for each stream, its conversation and actor not counted.
+    /// Total server memory per stream in bytes, excluding the conversation and its actor.
     pub bytes_each: f64,
 }
 
-/// Streams that are never read, of conversations in which much is said.
+/// The result of the scenario in which clients never read their streams of busy conversations.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Unread {
-    /// The writers meanwhile.
+    /// The background writers' performance during the scenario.
     #[serde(flatten)]
     pub beside: Beside,
-    /// Streams.
+    /// Number of unread streams.
     pub streams: u64,
-    /// Bytes of text that each of them would have had to read.
+    /// Bytes of message text addressed to each stream.
     pub text_bytes_each: u64,
-    /// Streams that the server ended because they were not read.
+    /// Number of streams that the server ended as slow consumers.
     pub ended_slow: u64,
 }
 
-/// Streams that write without waiting.
+/// The result of the scenario in which streams send without waiting for acknowledgments.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Flood {
-    /// The writers meanwhile.
+    /// The background writers' performance during the scenario.
     #[serde(flatten)]
     pub beside: Beside,
-    /// Streams.
+    /// Number of flooding streams.
     pub streams: u64,
-    /// Messages that were taken.
+    /// Number of messages acknowledged.
     pub acked: u64,
-    /// Messages that were refused.
+    /// Number of messages refused.
     pub refused: u64,
 }
 
-/// The whole result.
+/// The result of the stream benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Idle streams.
+    /// Number of streams in the idle and failover scenarios.
     pub streams: u32,
-    /// Seconds of each window.
+    /// Length of each measurement window in seconds.
     pub seconds: u32,
-    /// Nothing but the writers.
+    /// The baseline, with only the background writers.
     pub alone: Beside,
-    /// Idle streams at the leader's node, where the writers are.
+    /// Idle streams on the leader's node, which the writers also use.
     pub idle_at_leader: Idle,
-    /// Idle streams at another node.
+    /// Idle streams on a follower.
     pub idle_elsewhere: Idle,
-    /// As many that lose their node.
+    /// Failover of streams whose node is killed.
     pub moved: Moved,
-    /// Never read, at the leader's node.
+    /// Unread streams on the leader's node.
     pub unread: Unread,
-    /// Nothing but the writers, customers held back as a plan does that says nothing of it.
+    /// The baseline, with only the background writers and the default customer rate limit.
     pub alone_limited: Beside,
-    /// Floods at the leader's node, under these limits.
+    /// Flooding streams on the leader's node, with the default customer rate limit.
     pub flood: Flood,
 }
 
-/// Runs the whole benchmark.
+/// Runs the stream benchmark.
 pub async fn run(args: &StreamsArgs, lane: &Lane) -> anyhow::Result<Report> {
     let dir = ground::data_dir(args.data.as_deref())?;
-    // A cluster each: processes that have served streams before hold memory for the next ones.
+    // Each phase gets a new cluster, because a process that has served streams reuses their memory.
     let idle = ground::on_cluster(&dir.path().join("1"), async |cluster| {
         elsewhere(args, lane, cluster).await
     })
@@ -132,7 +136,7 @@ pub async fn run(args: &StreamsArgs, lane: &Lane) -> anyhow::Result<Report> {
     .await
 }
 
-/// Idle streams at another node than the leader's.
+/// Measures idle streams on a follower.
 async fn elsewhere(
     args: &StreamsArgs,
     lane: &Lane,
@@ -145,7 +149,8 @@ async fn elsewhere(
     Ok(idle)
 }
 
-/// Everything at the leader's node, beside what was measured elsewhere.
+/// Runs the scenarios on the leader's node and combines them with the earlier results into a
+/// report.
 async fn at_leader(
     args: &StreamsArgs,
     lane: &Lane,
@@ -155,12 +160,12 @@ async fn at_leader(
     let stage = Stage::set(args, lane, cluster).await?;
     let at = &cluster.nodes[stage.leader].api;
     let now = Memory::now(cluster);
-    let alone = stage.beside(&now, IN_FLIGHT).await?;
+    let alone = stage.measure_writers(&now, IN_FLIGHT).await?;
     let idle_at_leader = stage.idle(at, args.streams).await?;
     let unread = stage.unread(at).await?;
     ground::limit(cluster, Limits::Customers).await?;
     let now = Memory::now(cluster);
-    let alone_limited = stage.beside(&now, IN_FLIGHT_LIMITED).await?;
+    let alone_limited = stage.measure_writers(&now, IN_FLIGHT_LIMITED).await?;
     let flood = stage.flood(at).await?;
     stage.same_leader().await?;
     Ok(Report {
@@ -176,7 +181,7 @@ async fn at_leader(
     })
 }
 
-/// What the servers have resident together, in MiB.
+/// The total resident set size of the servers, in MiB.
 struct Memory(f64);
 
 impl Memory {
@@ -197,7 +202,7 @@ struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    /// The writers are attached at the leader's node.
+    /// Lifts the limits and attaches the background writers to the leader's node.
     async fn set(
         args: &StreamsArgs,
         lane: &'a Lane,
@@ -223,12 +228,12 @@ impl<'a> Stage<'a> {
     async fn same_leader(&self) -> anyhow::Result<()> {
         match self.cluster.leader(START_PATIENCE).await? == self.leader {
             true => Ok(()),
-            false => bail!("the leader changed while it was measured"),
+            false => bail!("the leader changed during the measurement"),
         }
     }
 
-    /// The writers' window beside whatever is on.
-    async fn beside(&self, before: &Memory, in_flight: usize) -> anyhow::Result<Beside> {
+    /// Runs the background writers for one measurement window, alongside any load that is active.
+    async fn measure_writers(&self, before: &Memory, in_flight: usize) -> anyhow::Result<Beside> {
         self.lines.begin(in_flight);
         sleep(WARM_UP).await;
         let began = Instant::now();
@@ -239,7 +244,7 @@ impl<'a> Stage<'a> {
             sleep(LOOK_EVERY).await;
             highest = highest.max(Memory::now(self.cluster).0);
             if let Some(fault) = self.lines.fault() {
-                bail!("the writers cannot go on: {fault}");
+                bail!("the background writers failed: {fault}");
             }
         }
         let measured = self.lines.measure(false);
@@ -263,21 +268,21 @@ impl<'a> Stage<'a> {
         let opened = self.open(at, 1, streams).await?;
         sleep(SETTLE).await;
         let before = Memory::now(self.cluster);
-        eprintln!("attaching {streams} idle streams at {at}");
+        eprintln!("attaching {streams} idle streams to {at}");
         let attached = load::attach(at, opened, false).await?;
         sleep(SETTLE).await;
         let grown = Memory::now(self.cluster).0 - before.0;
-        let beside = self.beside(&before, IN_FLIGHT).await?;
+        let beside = self.measure_writers(&before, IN_FLIGHT).await?;
         drop(attached);
         sleep(SETTLE).await;
         let bytes_each = (grown * 1_048_576.0 / streams as f64).round();
-        eprintln!("  {bytes_each} bytes each, writers beside {beside:?}");
+        eprintln!("  {bytes_each} bytes per stream, writers: {beside:?}");
         Ok(Idle { beside, bytes_each })
     }
 
     async fn unread(&self, at: &str) -> anyhow::Result<Unread> {
         eprintln!(
-            "attaching {} streams that nobody reads",
+            "attaching {} streams that are never read",
             TALKERS * UNREAD_EACH
         );
         let opened = self.open(at, 2, TALKERS).await?;
@@ -289,7 +294,7 @@ impl<'a> Stage<'a> {
         let talkers = load::attach(at, opened, false).await?;
         let (talk, readers) = load::write(self.lane, talkers, &[0; TALKERS], 1 << 32);
         talk.begin(TALKERS);
-        let beside = self.beside(&before, IN_FLIGHT).await?;
+        let beside = self.measure_writers(&before, IN_FLIGHT).await?;
         let said = talk.cursors().iter().sum::<u64>() / TALKERS as u64;
         talk.drain().await?;
         drop(readers);
@@ -306,7 +311,7 @@ impl<'a> Stage<'a> {
     }
 
     async fn flood(&self, at: &str) -> anyhow::Result<Flood> {
-        eprintln!("{FLOODERS} streams write without waiting");
+        eprintln!("flooding from {FLOODERS} streams");
         let opened = self.open(at, 3, FLOODERS).await?;
         let before = Memory::now(self.cluster);
         let attached = load::attach(at, opened, false).await?;
@@ -315,7 +320,7 @@ impl<'a> Stage<'a> {
             .into_iter()
             .flat_map(|attached| flood_one(self.lane, attached, &counts))
             .collect();
-        let beside = self.beside(&before, IN_FLIGHT_LIMITED).await?;
+        let beside = self.measure_writers(&before, IN_FLIGHT_LIMITED).await?;
         drop(flooding);
         Ok(Flood {
             beside,
@@ -326,7 +331,7 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// Reads what was sent to a stream that was not read until now; whether it was ended for that.
+/// Drains a previously unread stream. Returns true if the server ended it as a slow consumer.
 async fn was_slow(mut attached: Attached) -> bool {
     let reading = async {
         while let Ok(Some(message)) = attached.down.message().await {
@@ -346,7 +351,7 @@ struct Counts {
     refused: AtomicU64,
 }
 
-/// One task that writes as fast as the transport takes it, one that counts the answers.
+/// Spawns two tasks: one sends as fast as the transport allows, and the other counts the responses.
 fn flood_one(lane: &Lane, attached: Attached, counts: &Arc<Counts>) -> [AbortOnDrop<()>; 2] {
     let Attached { up, mut down } = attached;
     let numbers = counts.clone();

@@ -1,23 +1,23 @@
-//! Usage: processor time and memory of processes, as the kernel counts them.
-//! Promise: a process that has ended counts as zero.
-//! Not here: whose processes they are (`cluster`).
+//! Reads the CPU time and memory usage of processes from the kernel.
+//!
+//! All values are zero for a process that has exited.
 
 use std::path::Path;
 
 use runtime::Usage as _;
 use runtime::real::ProcessUsage;
 
-/// Processor seconds that a process has used, in user and kernel mode.
+/// Returns the CPU seconds that a process has used, in user and kernel mode.
 pub fn cpu_s(pid: u32) -> f64 {
     ProcessUsage::of(pid).cpu_seconds().unwrap_or(0.0)
 }
 
-/// The most memory that a process has had resident, in MiB.
+/// Returns the peak resident set size of a process, in MiB.
 pub fn peak_rss_mib(pid: u32) -> f64 {
     status_mib(pid, "VmHWM:")
 }
 
-/// The memory that a process has resident now, in MiB.
+/// Returns the current resident set size of a process, in MiB.
 pub fn rss_mib(pid: u32) -> f64 {
     status_mib(pid, "VmRSS:")
 }
@@ -27,7 +27,8 @@ fn status_mib(pid: u32, key: &str) -> f64 {
     kib(&text, key).map_or(0.0, |kib| (kib as f64) / 1_024.0)
 }
 
-/// Whether files in `dir` reach a disk: a file system in memory would measure nothing.
+/// Returns true if `dir` exists and is not on an in-memory file system, where fsync timings would
+/// be meaningless.
 pub fn is_on_disk(dir: &Path) -> bool {
     let Ok(dir) = dir.canonicalize() else {
         return false;
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peak_memory_is_read_in_kib() {
+    fn parses_peak_memory_in_kib() {
         assert_eq!(
             kib("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"),
             Some(2_048)
@@ -65,15 +66,15 @@ mod tests {
     }
 
     #[test]
-    fn the_deepest_mount_decides() {
+    fn longest_mount_point_determines_file_system() {
         let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n";
         assert_eq!(file_system(mounts, Path::new("/tmp/x")), Some("tmpfs"));
         assert_eq!(file_system(mounts, Path::new("/var")), Some("ext4"));
     }
 
     #[test]
-    fn this_process_has_used_memory() {
-        // The kernel counts both roughly, and not alike: the peak can be some pages below what is resident.
+    fn reports_memory_of_current_process() {
+        // Both counters are approximate, so the peak can be a few pages below the current value.
         assert!(rss_mib(std::process::id()) > 1.0);
         assert!(peak_rss_mib(std::process::id()) > 1.0);
         assert_eq!(cpu_s(0), 0.0);

@@ -1,6 +1,7 @@
-//! What a supervisor does with a conversation: passes it on, takes it back, names an agent, ends it.
-//! Promise: asks first; says who did it and why to the cluster, and to the screen what was done.
-//! Not here: looking at conversations (`conversation`, `explain`).
+//! Supervisor actions on a conversation: transfer, requeue, assign, unquarantine and close.
+//!
+//! Each action prompts for confirmation, sends the supervisor's name and reason to the cluster, and
+//! prints the result. Read-only commands are in the parent module and in `explain`.
 
 use client::api;
 use client::api::floor_service_transfer_conversation_request::Target;
@@ -19,11 +20,11 @@ pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exi
         ConversationCommand::Assign(args) => assign(args, terminal).await,
         ConversationCommand::Release(args) => release(args, terminal).await,
         ConversationCommand::Close(args) => close(args, terminal).await,
-        _ => Err(Failure::usage("this command changes nothing")),
+        _ => Err(Failure::usage("this subcommand is not a supervisor action")),
     }
 }
 
-/// Prints what came of an act.
+/// Prints the result of an action: the response as JSON, or `message` on stderr.
 fn done<M: prost::Message>(
     reach: &Reach,
     name: &str,
@@ -60,7 +61,7 @@ async fn transfer(args: PassOnArgs, terminal: Terminal) -> Result<Exit, Failure>
             (Target::ToAgent(agent), to)
         }
     };
-    terminal.confirm(&format!("Pass conversation {id} on to {to}?"), yes)?;
+    terminal.confirm(&format!("Transfer conversation {id} to {to}?"), yes)?;
     let request = api::FloorServiceTransferConversationRequest {
         conversation_id: id.clone(),
         staff: staff(),
@@ -72,13 +73,13 @@ async fn transfer(args: PassOnArgs, terminal: Terminal) -> Result<Exit, Failure>
     let supervisor = reach.client.supervisor();
     let answer = supervisor.transfer_conversation(request).await?;
     let name = "FloorServiceTransferConversationResponse";
-    done(&reach, name, &answer, &format!("{id} passed on to {to}"))
+    done(&reach, name, &answer, &format!("transferred {id} to {to}"))
 }
 
 async fn requeue(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let id = prefix::conversation(&reach, args.id, Wanted::to_act(args.yes)).await?;
-    let question = format!("Take conversation {id} from its agent, back to its line?");
+    let question = format!("Remove conversation {id} from its agent and return it to its queue?");
     terminal.confirm(&question, args.yes)?;
     let request = api::RequeueConversationRequest {
         conversation_id: id.clone(),
@@ -88,7 +89,7 @@ async fn requeue(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     };
     let supervisor = reach.client.supervisor();
     let answer = supervisor.requeue_conversation(request).await?;
-    let said = format!("{id} is back at its old place");
+    let said = format!("returned {id} to its original queue position");
     done(&reach, "RequeueConversationResponse", &answer, &said)
 }
 
@@ -103,7 +104,7 @@ async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&reach)?;
     let id = prefix::conversation(&reach, id, Wanted::to_act(yes)).await?;
     let agent = prefix::agent(&reach, args.to_agent, Wanted::to_act(yes)).await?;
-    let question = format!("Offer conversation {id} to agent {agent}, ahead of the line?");
+    let question = format!("Offer conversation {id} to agent {agent}, ahead of the queue?");
     terminal.confirm(&question, yes)?;
     let request = api::AssignConversationRequest {
         conversation_id: id.clone(),
@@ -115,14 +116,14 @@ async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, Failure> {
     };
     let supervisor = reach.client.supervisor();
     let answer = supervisor.assign_conversation(request).await?;
-    let said = format!("{id} is assigned to {agent}");
+    let said = format!("assigned {id} to {agent}");
     done(&reach, "AssignConversationResponse", &answer, &said)
 }
 
 async fn release(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let id = prefix::conversation(&reach, args.id, Wanted::to_act(args.yes)).await?;
-    let question = format!("Put conversation {id} back in its line? What broke may break again.");
+    let question = format!("Return quarantined conversation {id} to its queue? The error that quarantined it may recur.");
     terminal.confirm(&question, args.yes)?;
     let request = api::ReleaseConversationRequest {
         conversation_id: id.clone(),
@@ -132,14 +133,14 @@ async fn release(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     };
     let supervisor = reach.client.supervisor();
     let answer = supervisor.release_conversation(request).await?;
-    let said = format!("{id} is back at its old place");
+    let said = format!("returned {id} to its original queue position");
     done(&reach, "ReleaseConversationResponse", &answer, &said)
 }
 
 async fn close(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let reach = Reach::of(&args.reach)?;
     let id = prefix::conversation(&reach, args.id, Wanted::to_act(args.yes)).await?;
-    terminal.confirm(&format!("End conversation {id}?"), args.yes)?;
+    terminal.confirm(&format!("Close conversation {id}?"), args.yes)?;
     let request = api::EndConversationRequest {
         conversation_id: id,
         staff: staff(),
@@ -147,5 +148,5 @@ async fn close(args: ActArgs, terminal: Terminal) -> Result<Exit, Failure> {
         request_id: args.once.request_id,
     };
     let ended = reach.client.supervisor().end_conversation(request).await?;
-    done(&reach, "EndConversationResponse", &ended, "ended")
+    done(&reach, "EndConversationResponse", &ended, "closed the conversation")
 }

@@ -1,6 +1,7 @@
-//! Why a conversation waits and why it went where it went, in sentences.
-//! Promise: every reason of the answer is said; what to type next comes last.
-//! Not here: finding the reasons (the cluster does).
+//! `antiphon conversation explain`: explains why a conversation is waiting and how it was routed.
+//!
+//! The cluster determines the causes. This module prints every one of them as a sentence, followed
+//! by the conversation's history and suggested commands.
 
 use client::api::{self, ConversationState, WaitCause, WhyNot, wait_cause};
 
@@ -20,7 +21,7 @@ pub async fn run(reach: &Reach, conversation_id: String) -> Result<Exit, Failure
         return Ok(Exit::Ok);
     }
     print(&explained);
-    eprintln!("at log index {}", explained.applied_index);
+    eprintln!("as of log index {}", explained.applied_index);
     Ok(Exit::Ok)
 }
 
@@ -34,10 +35,10 @@ fn print(explained: &api::ExplainConversationResponse) {
     );
     outln!("  {}", stands(&one, explained));
     if !one.attributes.is_empty() {
-        outln!("  Known of the customer: {}.", known_words(&one));
+        outln!("  Customer attributes: {}.", known_words(&one));
     }
     if !explained.causes.is_empty() {
-        outln!("WHY IT WAITS");
+        outln!("WHY IT IS WAITING");
         for cause in &explained.causes {
             outln!("  {}", cause_sentence(cause, &one, own_cell(explained)));
         }
@@ -48,7 +49,7 @@ fn print(explained: &api::ExplainConversationResponse) {
             .for_each(|cell| outln!("  {}", elsewhere(cell)));
         print_agents(explained);
     }
-    outln!("WHAT HAPPENED");
+    outln!("HISTORY");
     for line in history(explained) {
         outln!("  {line}");
     }
@@ -57,32 +58,33 @@ fn print(explained: &api::ExplainConversationResponse) {
     }
 }
 
-/// Where it stands, in one sentence.
+/// Describes the conversation's current state in one sentence.
 fn stands(one: &api::ConversationSummary, explained: &api::ExplainConversationResponse) -> String {
     let since = clock(explained.state_ms);
     let (queue, agent) = (&one.queue, &one.agent);
     match one.state() {
         _ if one.quarantined => {
-            format!("It was set aside and waits for a supervisor, for {since}.")
+            format!("Quarantined for {since}, waiting for a supervisor.")
         }
         ConversationState::Queued => format!(
-            "It waits in queue {queue} at place {} of {}, for {since}.",
+            "Waiting in queue {queue} at position {} of {} for {since}.",
             one.position, explained.line
         ),
         ConversationState::Offered => {
-            format!("It is offered to {}, for {since}.", asked(one, explained))
+            format!("Offered to {} for {since}.", asked(one, explained))
         }
-        ConversationState::Active => format!("{agent} works on it, for {since}."),
-        ConversationState::OnHold => format!("It is on hold with {agent}, for {since}."),
-        ConversationState::WrapUp => format!("It is over; {agent} wraps up, for {since}."),
+        ConversationState::Active => format!("Active with {agent} for {since}."),
+        ConversationState::OnHold => format!("On hold with {agent} for {since}."),
+        ConversationState::WrapUp => format!("Ended; {agent} has been in wrap-up for {since}."),
         ConversationState::Closed | ConversationState::Abandoned => {
-            format!("It is over, {since} ago.")
+            format!("Ended {since} ago.")
         }
-        state => format!("It is {} in queue {queue}, for {since}.", state_word(state)),
+        state => format!("In state {} in queue {queue} for {since}.", state_word(state)),
     }
 }
 
-/// Everybody who is asked at present: several where the queue offers to several at once.
+/// Returns the names of the agents with a pending offer. There are several if the queue makes
+/// simultaneous offers.
 fn asked(one: &api::ConversationSummary, explained: &api::ExplainConversationResponse) -> String {
     let last = explained.receipts.last().map(|receipt| receipt.log_index);
     let made = explained.receipts.iter();
@@ -94,18 +96,19 @@ fn asked(one: &api::ConversationSummary, explained: &api::ExplainConversationRes
     }
 }
 
-/// Its own cell, where there are others: what is said of agents holds for that one alone.
+/// Returns the conversation's home cell if the cluster has other cells. Agent counts then apply
+/// only to that cell.
 fn own_cell(explained: &api::ExplainConversationResponse) -> Option<&str> {
     (!explained.cells.is_empty()).then_some(&*explained.cell)
 }
 
-/// One reason, in a sentence.
+/// Describes one reason why the conversation is waiting.
 fn cause_sentence(cause: &WaitCause, one: &api::ConversationSummary, cell: Option<&str>) -> String {
     use wait_cause::Kind;
     let (queue, agent, staff) = (&one.queue, &cause.agent, &cause.staff);
     match cause.kind() {
         Kind::SetAside => format!(
-            "It was set aside after a defect at log index {}; a supervisor must release it.",
+            "It was quarantined after an internal error at log index {}; a supervisor must unquarantine it.",
             cause.log_index
         ),
         Kind::PausedBySupervisor => format!(
@@ -113,80 +116,81 @@ fn cause_sentence(cause: &WaitCause, one: &api::ConversationSummary, cell: Optio
             ago(cause.ms),
             cause.reason.trim_end_matches('.')
         ),
-        Kind::PausedByPlan => format!("The floor plan pauses queue {queue}."),
-        Kind::KeptForAgent => format!("It is kept for {agent} for {} more.", span(cause.ms)),
-        Kind::OwnLine => format!("It waits for {agent} alone, as somebody asked."),
-        Kind::NobodyEligible => "No agent of the floor plan has what it needs.".to_owned(),
+        Kind::PausedByPlan => format!("Queue {queue} is paused in the routing configuration."),
+        Kind::KeptForAgent => format!("It is reserved for {agent} for another {}.", span(cause.ms)),
+        Kind::OwnLine => format!("It is waiting in {agent}'s personal queue."),
+        Kind::NobodyEligible => "No agent in the routing configuration meets its requirements.".to_owned(),
         Kind::NobodyLoggedIn => nobody(cell, "logged in"),
-        Kind::NobodyFree => nobody(cell, "free for it"),
+        Kind::NobodyFree => nobody(cell, "available"),
         Kind::BehindOthers => {
             let ahead = counted(cause.ahead, "conversation is", "conversations are");
-            format!("{ahead} before it in its line.")
+            format!("{ahead} ahead of it in the queue.")
         }
         Kind::Residency => format!(
-            "Agents at {} alone may serve its customer (residency): nobody else is asked, whatever fails.",
+            "Data residency limits it to agents at {}, even during an outage.",
             cause.sites.join(", ")
         ),
         Kind::Unspecified => {
-            "The cluster gives a reason that this program does not know.".to_owned()
+            "The cluster reported a reason that this CLI version does not recognize.".to_owned()
         }
     }
 }
 
-/// That a cell, or the whole floor, has nobody.
+/// Reports that no eligible agent is in the given `state`, either in `cell` or in the whole
+/// cluster.
 fn nobody(cell: Option<&str>, who: &str) -> String {
     match cell {
-        Some(cell) => format!("In its own cell {cell} nobody who may serve it is {who}."),
-        None => format!("Nobody who may serve it is {who}."),
+        Some(cell) => format!("In its home cell {cell}, no eligible agent is {who}."),
+        None => format!("No eligible agent is {who}."),
     }
 }
 
-/// What another cell has for it, in a sentence.
+/// Describes whether another cell has agents available for the conversation.
 fn elsewhere(there: &api::CellVerdict) -> String {
     let cell = &there.cell;
     if !there.answered {
-        return format!("Cell {cell} has not answered.");
+        return format!("Cell {cell} did not respond.");
     }
     let waiting = match there.waiting {
         0 => String::new(),
-        waiting => format!("; {waiting} wait in the same queue there"),
+        waiting => format!("; {waiting} waiting in the same queue there"),
     };
     match (there.staffed, there.idle) {
-        (false, _) => format!("In cell {cell} nobody who may serve it is logged in{waiting}."),
-        (true, 0) => format!("In cell {cell} nobody who may serve it is free{waiting}."),
+        (false, _) => format!("No eligible agent is logged in to cell {cell}{waiting}."),
+        (true, 0) => format!("No eligible agent is available in cell {cell}{waiting}."),
         (true, idle) => format!(
-            "In cell {cell} there is room for {}{waiting}.",
+            "Cell {cell} has capacity for {}{waiting}.",
             counted(idle.into(), "such conversation", "such conversations")
         ),
     }
 }
 
-/// Who could serve it, in a sentence.
+/// Describes the conversation's requirements and how many agents meet them.
 fn staffing(explained: &api::ExplainConversationResponse) -> String {
-    // That the floor's own agents serve goes without saying.
-    let special = explained.requires.iter().filter(|one| one.name != "floor");
+    // The default pool is implied, so omit it.
+    let special = explained.requires.iter().filter(|one| one.name != "frontline");
     let special: Vec<String> = special.map(requirement).collect();
     let needs = match special.is_empty() {
-        true => "It needs nothing special".to_owned(),
-        false => format!("It needs {}", special.join(", ")),
+        true => "It has no special requirements".to_owned(),
+        false => format!("It requires {}", special.join(", ")),
     };
     let more = match explained.widens_in_ms {
         0 => String::new(),
-        ms => format!(" More agents may serve it in {}.", span(ms)),
+        ms => format!(" It overflows to more agents in {}.", span(ms)),
     };
     let to = own_cell(explained).map_or(String::new(), |cell| format!(" to cell {cell}"));
     format!(
-        "{needs}; {} of the plan may serve it, of whom {} logged in{to}.{more}",
+        "{needs}; {} eligible, {} logged in{to}.{more}",
         counted(explained.eligible.into(), "agent", "agents"),
-        counted(explained.logged_in.into(), "is", "are")
+        explained.logged_in
     )
 }
 
-/// `skill law 2`, `site fra, iad`, `tier 2 or before`.
+/// Formats an agent requirement, such as `skill law 2`, `site fra, iad` or `tier 2 or lower`.
 pub fn requirement(one: &api::Requirement) -> String {
     match one.kind.as_str() {
         "skill" | "language" => format!("{} {} {}", one.kind, one.name, one.level),
-        "tier" => format!("tier {} or before", one.level),
+        "tier" => format!("tier {} or lower", one.level),
         kind => format!("{kind} {}", one.name),
     }
 }
@@ -195,7 +199,7 @@ fn print_agents(explained: &api::ExplainConversationResponse) {
     if explained.agents.is_empty() {
         return;
     }
-    let mut table = columns(&["AGENT", "LOAD>", "WHY NOT"]);
+    let mut table = columns(&["AGENT", "LOAD>", "WHY NOT OFFERED"]);
     for verdict in &explained.agents {
         let agent = verdict.agent.clone().unwrap_or_default();
         let why = verdict_words(verdict, &agent);
@@ -219,36 +223,36 @@ fn verdict_words(verdict: &api::AgentVerdict, agent: &api::AgentSummary) -> Stri
         WhyNot::NotReady if !intent.reason.is_empty() => {
             format!("{word}: {}{set_by}", intent.reason)
         }
-        _ if verdict.ends_in_ms > 0 => format!("{word}, for {} more", span(verdict.ends_in_ms)),
+        _ if verdict.ends_in_ms > 0 => format!("{word} ({} left)", span(verdict.ends_in_ms)),
         _ => word.to_owned(),
     }
 }
 
-/// Why an agent does not get work, in a few words.
+/// Returns a short phrase that explains why an agent is not offered a conversation.
 pub fn why_words(why: WhyNot) -> &'static str {
     match why {
-        WhyNot::Unspecified => "nothing: asked next",
+        WhyNot::Unspecified => "eligible for the next offer",
         WhyNot::NotReady => "not ready",
-        WhyNot::Unreachable => "not logged in, or silent",
-        WhyNot::AtCapacity => "no free units",
-        WhyNot::NotResponding => "does not respond",
-        WhyNot::BackOff => "pauses after a missed offer",
-        WhyNot::Declined => "declined it, or it was taken back",
-        WhyNot::Retired => "not in the floor plan any more",
+        WhyNot::Unreachable => "logged out or disconnected",
+        WhyNot::AtCapacity => "at capacity",
+        WhyNot::NotResponding => "not responding",
+        WhyNot::BackOff => "backing off after a missed offer",
+        WhyNot::Declined => "declined or was removed from it",
+        WhyNot::Retired => "no longer in the routing configuration",
         WhyNot::Lacks => "lacks",
-        WhyNot::QueuePaused => "the queue is paused",
-        WhyNot::KeptForOthers => "waits for others alone",
-        WhyNot::OffShift => "off shift, or the shift ends too soon for it",
-        WhyNot::Residency => "sits where the customer may not be served (residency)",
+        WhyNot::QueuePaused => "queue is paused",
+        WhyNot::KeptForOthers => "reserved for other agents",
+        WhyNot::OffShift => "off shift or near end of shift",
+        WhyNot::Residency => "excluded by data residency",
         WhyNot::Contract => {
-            "outsourcers there have as many as agreed (outsourced_max, outsourced_per_hour)"
+            "outsourcer contract limit reached (outsourced_max, outsourced_per_hour)"
         }
-        WhyNot::OthersFirst => "nothing: asked when nobody is free there",
-        WhyNot::Ramp => "logged in a moment ago: one offer after another",
+        WhyNot::OthersFirst => "eligible, but that cell's agents go first",
+        WhyNot::Ramp => "ramping up after login",
     }
 }
 
-/// Decisions and changes in the order of time.
+/// Returns routing decisions and state changes as lines in chronological order.
 fn history(explained: &api::ExplainConversationResponse) -> Vec<String> {
     let now = explained.at_ms;
     let since = |at_ms: u64| format!("{:>10}", ago(now.saturating_sub(at_ms)));
@@ -270,7 +274,7 @@ fn history(explained: &api::ExplainConversationResponse) -> Vec<String> {
     lines.into_iter().map(|(_, _, line)| line).collect()
 }
 
-/// One change, in a few words.
+/// Returns a short description of a state change in the transcript.
 pub fn change_words(change: &api::Change) -> String {
     use api::change::Kind;
     let (by, text) = (author_word(change.by.as_ref()), &change.text);
@@ -281,21 +285,22 @@ pub fn change_words(change: &api::Change) -> String {
     match change.kind() {
         Kind::Opened => "opened".to_owned(),
         Kind::Joined => format!("{by} joined"),
-        Kind::Requeued => because("back in its line"),
+        Kind::Requeued => because("requeued"),
         Kind::Held => because("on hold"),
-        Kind::Resumed => "taken up again".to_owned(),
-        Kind::Transferred => format!("passed on to {text}"),
-        Kind::Continued => format!("goes on as {}", change.conversation_id),
-        Kind::Closed => format!("ended by {by}"),
-        Kind::Abandoned => "the customer left".to_owned(),
+        Kind::Resumed => "resumed".to_owned(),
+        Kind::Transferred => format!("transferred to {text}"),
+        Kind::Continued => format!("continued as {}", change.conversation_id),
+        Kind::Closed => format!("closed by {by}"),
+        Kind::Abandoned => "abandoned by the customer".to_owned(),
         Kind::Notice => because("notice"),
         Kind::HandedOff => "handed off by the bot".to_owned(),
         Kind::Left => format!("{by} left"),
-        Kind::Unspecified => because("a change that this program does not know"),
+        Kind::Unspecified => because("a change that this CLI version does not recognize"),
     }
 }
 
-/// One decision with the first who could have had it, those who were left out of it, and the cells that were considered, a line each.
+/// Formats a routing decision, followed by one line for each top candidate, each skipped agent and
+/// each cell that was considered.
 pub fn receipt_lines(receipt: &api::Receipt) -> Vec<String> {
     let mut lines = vec![receipt_words(receipt)];
     if receipt.considered.len() > 1 {
@@ -303,51 +308,51 @@ pub fn receipt_lines(receipt: &api::Receipt) -> Vec<String> {
             let before = if one.agent == receipt.agent {
                 ""
             } else {
-                "before "
+                "runner-up "
             };
             format!("  {before}{}: {}", one.agent, one.reason)
         }));
     }
     let excluded = receipt.excluded.iter();
-    lines.extend(excluded.map(|one| format!("  not {}: {}", one.agent, one.reason)));
+    lines.extend(excluded.map(|one| format!("  skipped {}: {}", one.agent, one.reason)));
     if receipt.excluded_more > 0 {
-        lines.push(format!("  nor {} more", receipt.excluded_more));
+        lines.push(format!("  and {} more", receipt.excluded_more));
     }
     lines.extend(receipt.cells.iter().map(|one| {
-        let verdict = if one.asked { "asked" } else { "not" };
+        let verdict = if one.asked { "chose" } else { "skipped" };
         format!("  {verdict} cell {}: {}", one.cell, one.reason)
     }));
     if receipt.cells_more > 0 {
         let more = counted(receipt.cells_more.into(), "more cell", "more cells");
-        lines.push(format!("  nor {more}"));
+        lines.push(format!("  and {more}"));
     }
     lines
 }
 
-/// One decision, in a sentence.
+/// Summarizes a routing decision on one line.
 pub fn receipt_words(receipt: &api::Receipt) -> String {
     let agent = or_dash(&receipt.agent);
     let rule = or_dash(&receipt.rule);
     let step = match receipt.widened {
         0 => String::new(),
-        step => format!(", step {step}"),
+        step => format!(", overflow step {step}"),
     };
     let at = format!(
-        "log index {}, plan {}{step}",
+        "log index {}, routing v{}{step}",
         receipt.log_index, receipt.plan_version
     );
     let what = match (receipt.decision.as_str(), receipt.to_queue.as_str()) {
         ("offered", _) => format!(
-            "offered to {agent}: {rule} of {} free ({at})",
+            "offered to {agent}: {rule}, {} available ({at})",
             receipt.candidates
         ),
         ("preferred", _) => format!("offered to {agent}: {rule} ({at})"),
         ("transferred", "") | ("assigned", _) => format!("{} to {agent} ({at})", receipt.decision),
         ("transferred", queue) => format!("transferred to queue {queue} ({at})"),
-        ("kept", _) => format!("waits for {agent} alone ({at})"),
-        ("sorted", "") => format!("left in its queue against its first words ({at})"),
-        ("sorted", queue) => format!("put into queue {queue} by its first words ({at})"),
-        ("taken", _) => format!("taken {rule} ({at})"),
+        ("kept", _) => format!("placed in {agent}'s personal queue ({at})"),
+        ("sorted", "") => format!("kept in its queue despite the classification of its first message ({at})"),
+        ("sorted", queue) => format!("moved to queue {queue} by the classification of its first message ({at})"),
+        ("taken", _) => format!("accepted {rule} ({at})"),
         (decision, _) => format!("{decision} ({at})"),
     };
     let by = match receipt.by.as_ref() {
@@ -364,19 +369,19 @@ pub fn receipt_words(receipt: &api::Receipt) -> String {
     format!("{what}{by}{ended}")
 }
 
-/// What to type next, where there is something to mend.
+/// Returns suggested commands for the causes that a supervisor can act on.
 fn nexts(explained: &api::ExplainConversationResponse) -> Vec<String> {
     use wait_cause::Kind;
     let one = explained.conversation.clone().unwrap_or_default();
     let id = &one.conversation_id;
     let next = |cause: &WaitCause| match cause.kind() {
-        Kind::SetAside => Some(format!("antiphon conversation release {id} --reason TEXT")),
+        Kind::SetAside => Some(format!("antiphon conversation unquarantine {id} --reason TEXT")),
         Kind::PausedBySupervisor => {
             Some(format!("antiphon queue resume {} --reason TEXT", one.queue))
         }
-        Kind::PausedByPlan => Some("antiphon floor show".to_owned()),
+        Kind::PausedByPlan => Some("antiphon routing show".to_owned()),
         Kind::OwnLine => Some(format!("antiphon conversation requeue {id} --reason TEXT")),
-        Kind::NobodyEligible => Some("antiphon floor show".to_owned()),
+        Kind::NobodyEligible => Some("antiphon routing show".to_owned()),
         Kind::NobodyLoggedIn | Kind::NobodyFree => Some("antiphon agent list".to_owned()),
         Kind::KeptForAgent | Kind::BehindOthers | Kind::Residency | Kind::Unspecified => None,
     };

@@ -1,4 +1,4 @@
-//! Claims about the sentences of an explanation.
+//! Tests for the text of `antiphon conversation explain`.
 
 use super::*;
 
@@ -35,12 +35,12 @@ fn cause(kind: wait_cause::Kind) -> WaitCause {
 }
 
 #[test]
-fn where_it_stands_and_why_read_as_sentences() {
+fn describes_state_and_wait_causes() {
     let explained = waiting();
     let one = explained.conversation.clone().unwrap();
     assert_eq!(
         stands(&one, &explained),
-        "It waits in queue sales at place 3 of 12, for 0:38."
+        "Waiting in queue sales at position 3 of 12 for 0:38."
     );
     let said = |kind| cause_sentence(&cause(kind), &one, None);
     use wait_cause::Kind;
@@ -50,24 +50,24 @@ fn where_it_stands_and_why_read_as_sentences() {
     );
     assert_eq!(
         said(Kind::KeptForAgent),
-        "It is kept for ana for 2 min more."
+        "It is reserved for ana for another 2 min."
     );
     assert_eq!(
         said(Kind::BehindOthers),
-        "2 conversations are before it in its line."
+        "2 conversations are ahead of it in the queue."
     );
     assert_eq!(
         said(Kind::SetAside),
-        "It was set aside after a defect at log index 881; a supervisor must release it."
+        "It was quarantined after an internal error at log index 881; a supervisor must unquarantine it."
     );
     assert_eq!(
         said(Kind::Residency),
-        "Agents at fra, muc alone may serve its customer (residency): nobody else is asked, whatever fails."
+        "Data residency limits it to agents at fra, muc, even during an outage."
     );
 }
 
 #[test]
-fn what_is_known_of_the_customer_stands_in_one_line() {
+fn formats_customer_attributes_on_one_line() {
     let known = |name: &str, value: &str| api::CustomerAttribute {
         name: name.into(),
         value: value.into(),
@@ -80,23 +80,23 @@ fn what_is_known_of_the_customer_stands_in_one_line() {
 }
 
 #[test]
-fn who_could_serve_it_is_counted_with_what_it_needs() {
+fn staffing_lists_requirements_and_agent_counts() {
     let mut explained = waiting();
-    let all = "4 agents of the plan may serve it, of whom 2 are logged in.";
+    let all = "4 agents eligible, 2 logged in.";
     assert_eq!(
         staffing(&explained),
-        format!("It needs nothing special; {all}")
+        format!("It has no special requirements; {all}")
     );
     explained.requires = vec![api::Requirement {
         kind: "skill".into(),
         name: "law".into(),
         level: 2,
     }];
-    assert_eq!(staffing(&explained), format!("It needs skill law 2; {all}"));
+    assert_eq!(staffing(&explained), format!("It requires skill law 2; {all}"));
 }
 
 #[test]
-fn who_is_missing_is_missing_in_its_own_cell_where_there_are_others() {
+fn names_home_cell_when_other_cells_exist() {
     use wait_cause::Kind;
     let mut explained = waiting();
     let said = |explained: &api::ExplainConversationResponse| {
@@ -105,17 +105,17 @@ fn who_is_missing_is_missing_in_its_own_cell_where_there_are_others() {
         cause_sentence(&nobody, &one, own_cell(explained))
     };
     explained.cell = "iad-c1".into();
-    assert_eq!(said(&explained), "Nobody who may serve it is logged in.");
+    assert_eq!(said(&explained), "No eligible agent is logged in.");
     explained.cells = vec![api::CellVerdict::default()];
     assert_eq!(
         said(&explained),
-        "In its own cell iad-c1 nobody who may serve it is logged in."
+        "In its home cell iad-c1, no eligible agent is logged in."
     );
-    assert!(staffing(&explained).ends_with("of whom 2 are logged in to cell iad-c1."));
+    assert!(staffing(&explained).ends_with(", 2 logged in to cell iad-c1."));
 }
 
 #[test]
-fn an_agent_who_does_not_get_it_says_why_who_set_it_and_for_how_long() {
+fn verdict_shows_reason_supervisor_and_remaining_time() {
     let agent = api::AgentSummary {
         intent: Some(api::Intent {
             ready: false,
@@ -133,9 +133,9 @@ fn an_agent_who_does_not_get_it_says_why_who_set_it_and_for_how_long() {
     assert_eq!(words(WhyNot::NotReady, 0), "not ready: tea, set by mia");
     assert_eq!(
         words(WhyNot::BackOff, 9_000),
-        "pauses after a missed offer, for 9 s more"
+        "backing off after a missed offer (9 s left)"
     );
-    assert_eq!(words(WhyNot::AtCapacity, 0), "no free units");
+    assert_eq!(words(WhyNot::AtCapacity, 0), "at capacity");
 }
 
 fn considered(agent: &str, reason: &str) -> api::AgentConsidered {
@@ -146,7 +146,7 @@ fn considered(agent: &str, reason: &str) -> api::AgentConsidered {
 }
 
 #[test]
-fn decisions_and_changes_are_told_in_the_order_of_time() {
+fn history_is_chronological() {
     let mut explained = waiting();
     let offered = api::Receipt {
         log_index: 90,
@@ -196,18 +196,19 @@ fn decisions_and_changes_are_told_in_the_order_of_time() {
     assert_eq!(
         history(&explained),
         [
-            " 5 min ago  offered to ana: longest idle of 3 free (log index 90, plan 4); declined: in a call",
+            " 5 min ago  offered to ana: longest idle, 3 available (log index 90, routing v4); \
+             declined: in a call",
             "              ana: idle for 60 s",
-            "              before cem: idle for 20 s",
-            "              not ben: not ready",
-            " 2 min ago  back in its line: by a supervisor",
-            " 2 min ago  requeued (log index 99, plan 4), by staff mia: too slow",
+            "              runner-up cem: idle for 20 s",
+            "              skipped ben: not ready",
+            " 2 min ago  requeued: by a supervisor",
+            " 2 min ago  requeued (log index 99, routing v4), by staff mia: too slow",
         ]
     );
 }
 
 #[test]
-fn an_offer_to_an_agent_of_another_cell_says_which_cells_were_considered_and_why() {
+fn remote_offer_lists_considered_cells() {
     let cell = |cell: &str, asked, reason: &str| api::CellConsidered {
         cell: cell.into(),
         asked,
@@ -219,11 +220,11 @@ fn an_offer_to_an_agent_of_another_cell_says_which_cells_were_considered_and_why
         plan_version: 4,
         decision: "offered".into(),
         agent: "li-wei".into(),
-        rule: "found by another cell".into(),
+        rule: "selected by another cell".into(),
         candidates: 3,
         cells: vec![
-            cell("sha-c1", true, "3 idle, costs 2 s"),
-            cell("iad-c1", false, "nobody idle"),
+            cell("sha-c1", true, "3 idle, cost 2 s"),
+            cell("iad-c1", false, "no idle agents"),
         ],
         cells_more: 1,
         ..Default::default()
@@ -231,32 +232,33 @@ fn an_offer_to_an_agent_of_another_cell_says_which_cells_were_considered_and_why
     assert_eq!(
         receipt_lines(&receipt),
         [
-            "offered to li-wei: found by another cell of 3 free (log index 90, plan 4)",
-            "  asked cell sha-c1: 3 idle, costs 2 s",
-            "  not cell iad-c1: nobody idle",
-            "  nor 1 more cell",
+            "offered to li-wei: selected by another cell, 3 available (log index 90, routing v4)",
+            "  chose cell sha-c1: 3 idle, cost 2 s",
+            "  skipped cell iad-c1: no idle agents",
+            "  and 1 more cell",
         ]
     );
 }
 
 #[test]
-fn what_the_floor_plan_does_not_know_of_a_customer_is_named() {
+fn decision_names_unknown_customer_attribute() {
     let receipt = api::Receipt {
         log_index: 90,
         plan_version: 4,
         decision: "taken".into(),
-        rule: "without what the floor plan does not know".into(),
+        rule: "without values unknown to the routing configuration".into(),
         why: "level = golden".into(),
         ..Default::default()
     };
     assert_eq!(
         receipt_words(&receipt),
-        "taken without what the floor plan does not know (log index 90, plan 4): level = golden"
+        "accepted without values unknown to the routing configuration (log index 90, routing \
+         v4): level = golden"
     );
 }
 
 #[test]
-fn what_can_be_mended_says_what_to_type() {
+fn suggests_commands_for_fixable_causes() {
     use wait_cause::Kind;
     let mut explained = waiting();
     explained.causes = vec![cause(Kind::PausedBySupervisor), cause(Kind::NobodyFree)];
@@ -270,7 +272,7 @@ fn what_can_be_mended_says_what_to_type() {
 }
 
 #[test]
-fn what_other_cells_have_reads_as_sentences() {
+fn describes_remote_cell_availability() {
     let there = |answered, staffed, idle, waiting| {
         elsewhere(&api::CellVerdict {
             cell: "sha-c1".into(),
@@ -282,15 +284,15 @@ fn what_other_cells_have_reads_as_sentences() {
     };
     assert_eq!(
         there(true, true, 1, 0),
-        "In cell sha-c1 there is room for 1 such conversation."
+        "Cell sha-c1 has capacity for 1 such conversation."
     );
     assert_eq!(
         there(true, true, 0, 4),
-        "In cell sha-c1 nobody who may serve it is free; 4 wait in the same queue there."
+        "No eligible agent is available in cell sha-c1; 4 waiting in the same queue there."
     );
     assert_eq!(
         there(true, false, 0, 0),
-        "In cell sha-c1 nobody who may serve it is logged in."
+        "No eligible agent is logged in to cell sha-c1."
     );
-    assert_eq!(there(false, false, 0, 0), "Cell sha-c1 has not answered.");
+    assert_eq!(there(false, false, 0, 0), "Cell sha-c1 did not respond.");
 }

@@ -1,7 +1,9 @@
-//! Probes: conversations that are read again and again, as their customers' clients would.
-//! Promise: a conversation is asked for at most four times a second on each way; what was said before is compared word
-//! for word at the end, whoever has another name by then.
-//! Not here: what the times mean (`record`).
+//! Drill probes: poll conversations as a customer's client would, to measure downtime and detect
+//! data loss.
+//!
+//! Each conversation is polled at most four times per second on each route. After the drill, the
+//! earlier transcripts are compared item by item, ignoring display names. `record` turns the
+//! results into a report.
 
 use std::time::Duration;
 
@@ -16,36 +18,37 @@ use tokio::time::{Instant, sleep};
 
 use crate::replay::figures::Times;
 
-/// Conversations that are asked for.
+/// Maximum number of conversations to probe.
 const PROBED_MAX: usize = 50;
-/// Between two calls about one of them.
+/// Delay between two polls of the same conversation.
 const CALL_EVERY: Duration = Duration::from_millis(250);
-/// Items of each that are compared.
+/// Maximum number of transcript items to compare per conversation.
 const ITEMS_MAX: u32 = 500;
 
-/// What probes saw.
+/// The downtime and data loss that the probes observed.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// The longest time that each conversation could not be read, for clients at other sites.
+    /// The longest time that each conversation was unreadable for clients connected to other sites.
     pub elsewhere: Times,
-    /// The same for clients that were connected to the site.
+    /// The longest time that each conversation was unreadable for clients connected to the drilled
+    /// site.
     pub through: Times,
-    /// Messages and events that were compared.
+    /// Number of messages and events compared.
     pub items: u64,
-    /// Of those, how many were gone or otherwise.
+    /// Number of compared items that were missing or changed.
     pub lost: u64,
-    /// Conversations that could not be read again, and were not compared.
+    /// Number of conversations that were not compared because they were unreadable after the drill.
     pub unread: u64,
 }
 
-/// Conversations with what had been said in them.
+/// The conversations to probe, with their transcripts from before the drill.
 pub struct Probes {
     elsewhere: Client,
     through: Client,
     said: Vec<(String, Vec<Item>)>,
 }
 
-/// Probes that ask.
+/// Probes that are currently polling.
 pub struct Probing {
     probes: Probes,
     over: watch::Sender<bool>,
@@ -54,7 +57,8 @@ pub struct Probing {
 }
 
 impl Probes {
-    /// Chooses among conversations, evenly, and reads them through the site: its clients are connected when it goes.
+    /// Picks an evenly spaced sample of conversations and reads their transcripts through the
+    /// drilled site, so that the client is connected to it when the outage starts.
     pub async fn prepare(elsewhere: &Client, through: &Client, among: &[String]) -> Self {
         let chosen = evenly(among, PROBED_MAX);
         let said =
@@ -66,7 +70,7 @@ impl Probes {
         }
     }
 
-    /// Asks until `end`.
+    /// Starts polling on both routes. Polling continues until `end` is called.
     pub fn begin(self, lane: &Lane) -> Probing {
         let over = watch::Sender::new(false);
         let ask = |client: &Client| {
@@ -86,7 +90,8 @@ impl Probes {
 }
 
 impl Probing {
-    /// Ends, each after the call that it waits for, and compares what is left of what was said.
+    /// Stops each probe after its current call, then compares the transcripts with those from
+    /// before the drill.
     pub async fn end(self) -> Seen {
         self.over.send_replace(true);
         let mut seen = Seen::default();
@@ -112,13 +117,14 @@ impl Probing {
     }
 }
 
-/// So many of them at most.
+/// Returns at most `limit` evenly spaced elements.
 fn evenly(among: &[String], most: usize) -> impl Iterator<Item = &String> {
     let count = among.len().min(most);
     (0..count).map(move |nth| &among[nth * among.len() / count])
 }
 
-/// The longest time from a call until one was answered, or until the end where none was.
+/// Polls a conversation until `stop` is set. Returns the longest wait for a response, including a
+/// wait that never ended.
 async fn ask(client: Client, id: String, over: watch::Receiver<bool>) -> Duration {
     let mut longest = Duration::ZERO;
     let mut since = Instant::now();
@@ -138,7 +144,8 @@ async fn ask(client: Client, id: String, over: watch::Receiver<bool>) -> Duratio
     longest
 }
 
-/// Whether the cluster has spoken. A plain no is an answer as well: what became of the conversation shows at the end.
+/// Returns true if the cluster responded. A refusal counts as a response, because the final
+/// comparison detects a missing conversation.
 fn is_answered<A>(answer: &Result<A, CallError>) -> bool {
     let error = answer.as_ref().err();
     error.is_none_or(|error| error.kind == Kind::Refused)
@@ -154,7 +161,8 @@ async fn read(client: &Client, id: &str) -> Result<Vec<Item>, CallError> {
     Ok(read.items.into_iter().map(unnamed).collect())
 }
 
-/// An item without the names that people read: a customer may give another one later, and so may a floor plan to an agent.
+/// Removes display names from an item. A customer or the routing configuration can change them
+/// during the drill.
 fn unnamed(mut item: Item) -> Item {
     let author = match &mut item.content {
         Some(Content::Message(message)) => message.author.as_mut(),
@@ -177,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fifty_conversations_are_asked_for_where_there_are_so_many() {
+    fn samples_at_most_fifty_conversations() {
         let chosen = |count: usize| {
             let all: Vec<String> = (0..count).map(|at| at.to_string()).collect();
             let chosen: Vec<String> = evenly(&all, PROBED_MAX).cloned().collect();
@@ -190,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_who_gives_a_name_during_the_drill_has_lost_nothing() {
+    fn display_name_change_is_not_data_loss() {
         let said = |name: &str, text: &str| Item {
             sequence: 1,
             content: Some(Content::Message(api::Message {
@@ -209,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_no_is_an_answer_and_silence_is_none() {
+    fn refusal_counts_as_response_but_timeout_does_not() {
         let failed = |kind| {
             is_answered::<()>(&Err(CallError {
                 reason: api::ErrorReason::Unspecified,

@@ -1,7 +1,7 @@
-//! What a drill showed, and the one before it.
-//! Promise: one line of JSON for each drill, kept on this machine; a file that cannot be read or written costs the
-//! comparison, never the drill.
-//! Not here: measuring (`probe`).
+//! Drill reports, and a history for comparing a drill with the previous one.
+//!
+//! Each drill is stored as one JSON line in a local file. If the file cannot be read or written,
+//! the drill still succeeds without the comparison. The measurements come from `probe`.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -17,19 +17,20 @@ use crate::failure::{self, Failure};
 use crate::replay::figures::Spread;
 use crate::table::{clock, columns, indented, or_dash};
 
-/// What a site has a part in.
+/// The cells and agents that depend on a site.
 #[derive(Debug, Default)]
 pub struct Part {
-    /// Its name.
+    /// The site name.
     pub site: String,
-    /// Cells that its nodes lead, by their numbers.
+    /// The numbers of the cells that the site's nodes lead.
     pub cells: BTreeSet<u32>,
-    /// Its agents.
+    /// The names of the site's agents.
     pub agents: BTreeSet<String>,
 }
 
 impl Part {
-    /// Whether the loss of the site touches a conversation: it is led there, served there, or its customer came through there.
+    /// Returns true if losing the site affects the conversation: the site leads its cell, hosts its
+    /// agent, or is where the customer connected.
     fn touches(&self, one: &api::ConversationSummary) -> bool {
         let begin = one.conversation_id.split_once('-').map(|(begin, _)| begin);
         let cell = begin.and_then(|begin| begin.strip_prefix('c')?.parse::<u32>().ok());
@@ -39,17 +40,18 @@ impl Part {
     }
 }
 
-/// The floor at one moment.
+/// A snapshot of the contact center's open conversations and queue counters.
 pub struct Took {
-    /// Conversations in which the site has a part.
+    /// The IDs of the conversations that the site's outage affects.
     pub touched: Vec<String>,
     open: u64,
     waited_ms: Vec<u64>,
-    /// How many were answered, and how many of them in time; none unless every cell has said so.
+    /// The answer counts, or `None` if any cell did not respond.
     answered: Option<Answered>,
 }
 
-/// What all queues have counted so far.
+/// Cumulative counts over all queues of conversations answered, in total and within the service
+/// level target.
 #[derive(Debug, Clone, Copy)]
 struct Answered {
     all: u64,
@@ -73,14 +75,15 @@ impl Answered {
         }
     }
 
-    /// Those in time, in hundredths of a percent.
+    /// Returns the service level in hundredths of a percent, or `None` if no conversation was
+    /// answered.
     fn share(self) -> Option<u64> {
         (self.in_time * 10_000).checked_div(self.all)
     }
 }
 
 impl Took {
-    /// Looks at it.
+    /// Takes a snapshot through the supervisor API.
     pub async fn look(client: &Client, part: &Part) -> Result<Self, Failure> {
         let floor = client.supervisor();
         let listed = floor.conversations().await?;
@@ -117,7 +120,7 @@ impl Took {
     }
 }
 
-/// How long those in line had waited.
+/// Percentiles of how long the queued conversations have waited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
     p50_ms: u64,
@@ -125,45 +128,45 @@ pub struct Waits {
     max_ms: u64,
 }
 
-/// One drill.
+/// The result of one drill.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// When, Unix milliseconds.
+    /// The time of the drill, in Unix milliseconds.
     pub wall_ms: u64,
-    /// The cluster's id.
+    /// The ID of the cluster.
     pub cluster: String,
-    /// The site.
+    /// The name of the drilled site.
     pub site: String,
-    /// How long it was away.
+    /// How long the site was isolated, in seconds.
     pub seconds: u64,
-    /// Why it came back before its time; empty where it did not.
+    /// The reason why the drill ended early, or empty if it ran for its full duration.
     #[serde(default)]
     pub ended_early: String,
-    /// Groups that it led and others took over: `control`, or the cell's name.
+    /// The groups that failed over to other sites: `control` or cell names.
     pub moved: Vec<String>,
-    /// Open conversations.
+    /// Number of open conversations before the drill.
     pub conversations: u64,
-    /// Of those, how many the site had a part in: they were led or served there, or began there.
+    /// Number of open conversations that the site led, served or originated.
     pub touched: u64,
-    /// Of those, how many were asked for all the time.
+    /// Number of affected conversations that were probed throughout the drill.
     pub probed: u64,
-    /// The longest time without an answer about each of them, for clients at other sites.
+    /// The longest downtime per probed conversation, for clients connected to other sites.
     pub elsewhere_ms: Spread,
-    /// The same for clients that were connected to the site.
+    /// The longest downtime per probed conversation, for clients connected to the drilled site.
     pub through_ms: Spread,
-    /// Messages and events that were compared before and after.
+    /// Number of messages and events compared before and after the drill.
     pub compared: u64,
-    /// Of those, how many were gone or otherwise.
+    /// Number of compared items that were missing or changed.
     pub lost: u64,
-    /// How long those in line had waited before, and when the site was about to return.
+    /// Queue wait times before the drill and at its end.
     pub waits: [Waits; 2],
-    /// Answered in time before, and while the site was away, in hundredths of a percent; absent without any answer, and where a
-    /// cell has not said what it counted.
+    /// The service level before and during the drill, in hundredths of a percent. `None` if no
+    /// conversation was answered or a cell did not respond.
     pub answered_in_time: [Option<u64>; 2],
 }
 
 impl Record {
-    /// Of what was seen before, while and after a site was away.
+    /// Builds a record from the probe results and the snapshots taken before and during the outage.
     pub fn new(
         (status, site, drill): (&GetStatusResponse, &str, DrillView),
         moved: Vec<String>,
@@ -194,12 +197,12 @@ impl Record {
         }
     }
 
-    /// Whether cells of the site are led elsewhere since.
+    /// Returns true if any of the site's cells failed over to another site.
     pub fn leaves_cells(&self) -> bool {
         self.moved.iter().any(|group| group != "control")
     }
 
-    /// Rows for people, beside those of the last drill.
+    /// Formats the record as a table, with the previous drill in a second column.
     pub fn told(&self, last: Option<&Self>) -> String {
         let then = last.map_or_else(|| "LAST DRILL".to_owned(), |last| date::shown(last.wall_ms));
         let mut table = columns(&["", "NOW>", &format!("{then}>")]);
@@ -223,7 +226,7 @@ impl Record {
         };
         let [before, after] = self.waits;
         let added = match before.max_ms.max(after.max_ms) {
-            // Nobody was in line.
+            // No conversations were queued.
             0 => "-".to_owned(),
             _ => format!(
                 "{} / {} / {}",
@@ -240,45 +243,45 @@ impl Record {
             _ => "-".to_owned(),
         };
         vec![
-            ("site away", format!("{} s", self.seconds)),
-            ("why it came back early", or_dash(&self.ended_early)),
+            ("outage duration", format!("{} s", self.seconds)),
+            ("reason for early end", or_dash(&self.ended_early)),
             (
-                "groups that others took over",
+                "groups failed over",
                 or_dash(&self.moved.join(", ")),
             ),
             ("open conversations", self.conversations.to_string()),
             (
-                "of those, led or served there, or begun there",
+                "affected (led, served or started at the site)",
                 self.touched.to_string(),
             ),
             (
-                "interrupted, clients of other sites (median / longest)",
+                "downtime, clients of other sites (median / max)",
                 longest(&self.elsewhere_ms),
             ),
             (
-                "interrupted, clients of this site (median / longest)",
+                "downtime, clients of this site (median / max)",
                 longest(&self.through_ms),
             ),
             (
-                "messages and events lost, of those compared",
+                "messages and events lost",
                 format!("{} of {}", self.lost, self.compared),
             ),
-            ("wait added in line (median / 90 % / longest)", added),
-            ("points lost of what is answered in time", points),
+            ("added queue wait (median / p90 / max)", added),
+            ("service level drop (percentage points)", points),
         ]
     }
 }
 
-/// Drills that were kept, in a file.
+/// The file that stores the records of past drills.
 pub struct Records(Option<PathBuf>);
 
 impl Records {
-    /// In this file, or where programs of this user keep what they remember.
+    /// Uses `file`, or by default a file in the user's state directory.
     pub fn of(file: Option<PathBuf>) -> Self {
         Self(file.or_else(usual))
     }
 
-    /// The last drill of the same site.
+    /// Returns the most recent drill of the same cluster and site.
     pub fn last(&self, now: &Record) -> Option<Record> {
         let text = std::fs::read_to_string(self.0.as_ref()?).ok()?;
         let records = text.lines().rev();
@@ -286,7 +289,7 @@ impl Records {
         records.find(|record| record.cluster == now.cluster && record.site == now.site)
     }
 
-    /// Adds a drill.
+    /// Appends a record. Prints a warning if the file cannot be written.
     pub fn keep(&self, record: &Record) {
         let Some(file) = &self.0 else { return };
         let write = || -> std::io::Result<()> {
@@ -300,15 +303,15 @@ impl Records {
             writeln!(file, "{}", serde_json::to_string(record)?)
         };
         if let Err(error) = write() {
-            eprintln!("this drill is not kept in {}: {error}", file.display());
+            eprintln!("cannot save the drill record to {}: {error}", file.display());
         }
     }
 }
 
-/// The user's own state, after the XDG Base Directory Specification.
+/// Returns the default history path, following the XDG Base Directory Specification.
 #[allow(
     clippy::disallowed_methods,
-    reason = "the command line reads the environment"
+    reason = "the CLI may read environment variables"
 )]
 fn usual() -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
@@ -355,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_touches_what_is_led_served_or_begun_there() {
+    fn outage_affects_conversations_led_served_or_started_at_site() {
         let part = Part {
             site: "fra".to_owned(),
             cells: BTreeSet::from([1]),
@@ -373,11 +376,11 @@ mod tests {
         assert!(touches("c2-7", "sha", "mia"));
         assert!(touches("c2-7", "fra", "tom"));
         assert!(!touches("c12-1", "sha", "tom"));
-        assert!(!touches("c2-1", "sha", ""), "it waits elsewhere");
+        assert!(!touches("c2-1", "sha", ""), "the conversation is queued at another site");
     }
 
     #[test]
-    fn what_a_drill_cost_is_told_beside_the_last_one() {
+    fn report_compares_with_previous_drill() {
         let text = record().told(Some(&record()));
         let line = |begin: &str| {
             let mut lines = text.lines().map(str::trim);
@@ -386,22 +389,22 @@ mod tests {
                 .unwrap_or_else(|| panic!("{begin} in {text}"))
                 .to_owned()
         };
-        assert!(line("site away").contains("41 s"));
-        assert!(line("why it came back early").contains("mia ended it"));
+        assert!(line("outage duration").contains("41 s"));
+        assert!(line("reason for early end").contains("mia ended it"));
         assert!(line("open conversations").contains('3'));
-        assert!(line("of those, led").contains('1'));
-        assert!(line("interrupted, clients of other").contains("0.9 s / 0.9 s"));
-        assert!(line("interrupted, clients of this").contains("4.1 s / 4.1 s"));
+        assert!(line("affected (led").contains('1'));
+        assert!(line("downtime, clients of other").contains("0.9 s / 0.9 s"));
+        assert!(line("downtime, clients of this").contains("4.1 s / 4.1 s"));
         assert!(line("messages and events lost").contains("0 of 12"));
-        assert!(line("wait added").contains("0:09 / 0:23 / 0:23"));
+        assert!(line("added queue wait").contains("0:09 / 0:23 / 0:23"));
         assert!(
-            line("points lost").ends_with("40.0"),
+            line("service level drop").ends_with("40.0"),
             "90 % before, 50 % during"
         );
     }
 
     #[test]
-    fn what_nobody_waited_for_and_not_every_cell_has_counted_is_told_as_unknown() {
+    fn report_shows_dash_for_missing_measurements() {
         let status = GetStatusResponse::default();
         let before = took(Vec::new(), 100, 90);
         let silent = api::ListQueuesResponse {
@@ -417,16 +420,16 @@ mod tests {
         let found = Record::new((&status, "fra", drill), Vec::new(), Seen::default(), looks);
         assert_eq!(found.answered_in_time, [Some(9_000), None]);
         let text = found.told(None);
-        for row in ["interrupted", "wait added", "points lost"] {
+        for row in ["downtime", "added queue wait", "service level drop"] {
             let mut lines = text.lines().map(str::trim);
             let line = lines.find(|line| line.starts_with(row)).expect("a row");
             let told: Vec<&str> = line.split_whitespace().rev().take(2).collect();
-            assert_eq!(told, ["-", "-"], "now and then: {line}");
+            assert_eq!(told, ["-", "-"], "current and previous values: {line}");
         }
     }
 
     #[test]
-    fn the_last_drill_of_the_same_site_is_found_again() {
+    fn finds_previous_drill_of_same_site() {
         let folder = tempfile::tempdir().unwrap();
         let records = Records::of(Some(folder.path().join("new/drills.jsonl")));
         let now = record();

@@ -1,6 +1,7 @@
-//! `antiphon floor diff`: a plan against the one in force, key by key.
-//! Promise: data to stdout in the words of `floor.toml`; ends with 0 exactly when nothing would change.
-//! Not here: finding the differences (the cluster does).
+//! `antiphon routing diff`: compares a routing configuration with the active one, key by key.
+//!
+//! The cluster computes the differences, and this module prints them to stdout in the syntax of
+//! `routing.toml`. The exit code is 0 only if nothing would change.
 
 use std::path::Path;
 
@@ -33,7 +34,7 @@ pub async fn diff(reach: &Reach, file: &Path, terminal: Terminal) -> Result<Exit
     })
 }
 
-/// Whether the plan is another one than that in force.
+/// Returns true if the checked configuration differs from the active one.
 pub fn differs(checked: &api::CheckFloorPlanResponse) -> bool {
     !checked.differences.is_empty() || checked.differences_left_out > 0
 }
@@ -41,17 +42,17 @@ pub fn differs(checked: &api::CheckFloorPlanResponse) -> bool {
 fn say(checked: &api::CheckFloorPlanResponse, file: &Path) {
     let version = checked.current_version;
     if !differs(checked) {
-        eprintln!("{} is version {version}, which is in force", file.display());
+        eprintln!("{} matches the active version {version}", file.display());
         return;
     }
-    eprintln!("version {version} is in force");
+    eprintln!("the active version is {version}");
     eprintln!(
-        "try: antiphon floor apply {} --expect {version}",
+        "try: antiphon routing apply {} --expect {version}",
         file.display()
     );
 }
 
-/// A paragraph for each part that differs.
+/// Renders one block for each section that differs.
 pub fn text(checked: &api::CheckFloorPlanResponse, terminal: Terminal) -> String {
     let mut text = String::new();
     for difference in &checked.differences {
@@ -84,11 +85,11 @@ fn paragraph(text: &mut String, difference: &api::PlanDifference, terminal: Term
     }
 }
 
-/// The header as the file has it; a row of the intake table with its place.
+/// Returns the section's TOML header. An intake rule also shows its position in the list.
 fn header(difference: &api::PlanDifference) -> String {
     let (section, name) = (difference.section.as_str(), difference.name.as_str());
     match (section, name) {
-        ("", _) => "(before the first header)".to_owned(),
+        ("", _) => "(top level)".to_owned(),
         ("intake", place) => format!("[[intake]] {place}"),
         (section, "") => format!("[{section}]"),
         (section, name) => format!("[{section}.{name}]"),
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_is_told_in_the_words_of_the_file() {
+    fn diff_uses_toml_syntax() {
         let changed = vec![
             key("paused", Some("false"), Some("true")),
             key("skills.orders", Some("2"), None),
@@ -131,7 +132,7 @@ mod tests {
                 part(
                     DifferenceKind::Changed,
                     ("policy", ""),
-                    vec![key("lost", Some("\"60s\""), Some("\"90s\""))],
+                    vec![key("agent_lost_timeout", Some("\"60s\""), Some("\"90s\""))],
                 ),
                 part(
                     DifferenceKind::Added,
@@ -147,7 +148,7 @@ mod tests {
         assert!(differs(&checked));
         assert_eq!(
             text(&checked, Terminal::plain()),
-            "~ [policy]\n  ~ lost = \"60s\" -> \"90s\"\n\
+            "~ [policy]\n  ~ agent_lost_timeout = \"60s\" -> \"90s\"\n\
              + [[intake]] 3\n  + queue = \"orders\"\n\
              ~ [queue.orders]\n  ~ paused = false -> true\n  - skills.orders = 2\n\
              - [agent.bo]\nand 2 more\n"
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_plan_has_no_paragraph() {
+    fn identical_config_has_empty_diff() {
         let checked = api::CheckFloorPlanResponse::default();
         assert!(!differs(&checked));
         assert_eq!(text(&checked, Terminal::plain()), "");

@@ -1,7 +1,7 @@
-//! `antiphon floor history` and `antiphon floor revert`: versions that were, and going back to one.
-//! Promise: a revert is asked for with what it changes, names the version that it replaces, and makes a new
-//! version.
-//! Not here: keeping versions (the cluster).
+//! `antiphon routing history` and `antiphon routing revert`: lists and restores earlier versions.
+//!
+//! A revert shows its changes before prompting, requires the expected version to be active, and
+//! creates a new version. The cluster decides how many versions to retain.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::reach::Reach;
 use crate::table::{columns, indented, span};
 use crate::terminal::{Terminal, staff};
 
-/// Lists the versions that are kept.
+/// Lists the retained versions, newest first.
 pub async fn history(reach: &Reach) -> Result<Exit, Failure> {
     let listed = list(reach).await?;
     match reach.output {
@@ -23,7 +23,7 @@ pub async fn history(reach: &Reach) -> Result<Exit, Failure> {
         Output::Table => {
             out!("{}", table(&listed));
             if let Some(before) = listed.versions.get(1) {
-                eprintln!("try: antiphon floor revert --to {}", before.version);
+                eprintln!("try: antiphon routing revert --to {}", before.version);
             }
         }
     }
@@ -36,7 +36,7 @@ async fn list(reach: &Reach) -> Result<api::ListFloorPlansResponse, Failure> {
 }
 
 fn table(listed: &api::ListFloorPlansResponse) -> String {
-    let mut table = columns(&["VERSION>", "APPLIED", "BY", "QUEUES>", "AGENTS>", "CHANGED"]);
+    let mut table = columns(&["VERSION>", "APPLIED", "BY", "QUEUES>", "AGENTS>", "CHANGES"]);
     for version in &listed.versions {
         let age = listed.wall_ms.saturating_sub(version.applied_wall_ms);
         table.add_row([
@@ -51,7 +51,7 @@ fn table(listed: &api::ListFloorPlansResponse) -> String {
     indented(&table)
 }
 
-/// The first change and how many there are beside it.
+/// Returns the first change in a version and the number of further changes.
 fn changed(version: &api::FloorPlanVersion) -> String {
     let more = version.changes.len().saturating_sub(1) + version.changes_left_out as usize;
     match (version.changes.first(), more) {
@@ -61,7 +61,7 @@ fn changed(version: &api::FloorPlanVersion) -> String {
     }
 }
 
-/// What is wanted of a revert.
+/// The options of `antiphon routing revert`.
 pub struct Wish {
     pub to: Option<u64>,
     pub expect: Option<u64>,
@@ -70,7 +70,7 @@ pub struct Wish {
     pub request_id: String,
 }
 
-/// Brings the content of an earlier version into force.
+/// Applies the content of an earlier version as a new version.
 pub async fn revert(reach: &Reach, wish: Wish, terminal: Terminal) -> Result<Exit, Failure> {
     let (to, in_force) = target(&list(reach).await?, wish.to)?;
     let expected = wish.expect.unwrap_or(in_force);
@@ -86,8 +86,8 @@ pub async fn revert(reach: &Reach, wish: Wish, terminal: Terminal) -> Result<Exi
             Output::Json => json::print("CheckFloorPlanResponse", &checked)?,
             Output::Table => {
                 out!("{}", diff::text(&checked, terminal));
-                eprintln!("nothing was changed; version {in_force} is in force");
-                eprintln!("try: antiphon floor revert --to {to} --expect {in_force}");
+                eprintln!("dry run: nothing was changed; version {in_force} is still active");
+                eprintln!("try: antiphon routing revert --to {to} --expect {in_force}");
             }
         }
         return Ok(Exit::Ok);
@@ -95,7 +95,7 @@ pub async fn revert(reach: &Reach, wish: Wish, terminal: Terminal) -> Result<Exi
     if !wish.yes {
         eprint!("{}", diff::text(&checked, terminal.talk()));
     }
-    let question = format!("Bring the content of version {to} into force over version {expected}?");
+    let question = format!("Replace version {expected} with the content of version {to}?");
     terminal.confirm(&question, wish.yes)?;
     let request = api::RevertFloorPlanRequest {
         to_version: to,
@@ -118,7 +118,7 @@ fn told(reach: &Reach, to: u64, reverted: &api::RevertFloorPlanResponse) -> Resu
     let version = reverted.version;
     if reach.output == Output::Table {
         print_changes(&reverted.changes);
-        eprintln!("version {version} is in force, with the content of version {to}");
+        eprintln!("version {version} is active, with the content of version {to}");
     }
     match reverted.behind.is_empty() {
         true => Ok(Exit::Ok),
@@ -126,7 +126,7 @@ fn told(reach: &Reach, to: u64, reverted: &api::RevertFloorPlanResponse) -> Resu
     }
 }
 
-/// The version that is meant and the one in force.
+/// Returns the version to restore and the active version.
 fn target(
     listed: &api::ListFloorPlansResponse,
     wanted: Option<u64>,
@@ -135,34 +135,35 @@ fn target(
     let in_force = versions.next().unwrap_or_default();
     match wanted {
         Some(to) if to == in_force || versions.any(|kept| kept == to) => Ok((to, in_force)),
-        Some(to) => Err(not_there(to, in_force).with_next("antiphon floor history")),
+        Some(to) => Err(not_there(to, in_force).with_next("antiphon routing history")),
         None => match versions.next() {
             Some(before) => Ok((before, in_force)),
             None => Err(
-                Failure::plain(format!("version {in_force} is the only one that is kept"))
+                Failure::plain(format!("cannot revert: version {in_force} is the only retained version"))
                     .with_reason("NO_EARLIER_VERSION")
                     .with_exit(Exit::Refused)
-                    .with_next("antiphon floor apply FILE"),
+                    .with_next("antiphon routing apply FILE"),
             ),
         },
     }
 }
 
-/// An earlier version that the rules of today refuse.
+/// Prints the errors of an earlier version that fails current validation and returns the overall
+/// error.
 fn faulty(to: u64, reverted: &api::RevertFloorPlanResponse) -> Failure {
     let name = format!("version {to}");
     for fault in &reverted.faults {
         eprintln!("{}", fault_line(Path::new(&name), fault));
     }
     let sentence = format!(
-        "{name} cannot come into force any more; version {} stays",
+        "{name} is no longer valid; version {} is still active",
         reverted.version
     );
     Failure::plain(sentence)
         .with_reason("PLAN_INVALID")
         .with_exit(Exit::Refused)
         .with_next(format!(
-            "antiphon floor show --version {to} > FILE, correct it, then antiphon floor apply FILE"
+            "antiphon routing show --version {to} > FILE, fix the errors, then antiphon routing apply FILE"
         ))
 }
 
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_told_with_its_age_its_author_and_its_first_change() {
+    fn history_shows_age_author_and_first_change() {
         let text = table(&listed(&[5]));
         let row = text.lines().nth(1).unwrap();
         let words: Vec<&str> = row.split_whitespace().collect();
@@ -196,15 +197,15 @@ mod tests {
     }
 
     #[test]
-    fn without_a_version_the_one_before_is_meant() {
+    fn revert_defaults_to_previous_version() {
         assert_eq!(target(&listed(&[9, 8, 7]), None).unwrap(), (8, 9));
         assert_eq!(target(&listed(&[9, 8, 7]), Some(7)).unwrap(), (7, 9));
         let gone = target(&listed(&[9, 8, 7]), Some(2)).unwrap_err();
         assert_eq!(
             (gone.exit, gone.next.as_deref()),
-            (Exit::Refused, Some("antiphon floor history"))
+            (Exit::Refused, Some("antiphon routing history"))
         );
-        assert!(gone.sentence.contains("not kept any more"));
+        assert!(gone.sentence.contains("no longer retained"));
         let first = target(&listed(&[1]), None).unwrap_err();
         assert_eq!(first.reason.as_deref(), Some("NO_EARLIER_VERSION"));
     }

@@ -1,6 +1,7 @@
-//! `antiphon check`: what would keep this node from starting, found before it starts.
-//! Promise: every check is made and told, also when an earlier one failed; nothing is changed.
-//! Not here: the form of the configuration (`settings`), faults of a running node (`status`).
+//! `antiphon preflight`: finds problems that would prevent this node from starting.
+//!
+//! Every check runs and is reported, even if an earlier one fails, and no check changes anything.
+//! `settings` loads the configuration, and `status` diagnoses running nodes.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,20 +18,21 @@ use crate::local::{process, settings};
 use crate::table::{columns, indented};
 use crate::terminal::Terminal;
 
-/// A peer on another continent answers a SYN within this time.
+/// Connection timeout, long enough for a peer on another continent.
 const DIAL_WAIT: Duration = Duration::from_secs(2);
-/// Connections that are made to a peer: the quickest is how far it is, and finds its name already resolved.
+/// Number of connections made to each peer. The fastest one gives the round-trip time, because it
+/// excludes the initial DNS lookup.
 const DIALS: usize = 3;
-/// Above this an acknowledgement takes longer than people notice nothing of.
+/// The fsync latency above which users start to notice slow acknowledgments.
 const SYNC_SLOW: Duration = Duration::from_millis(20);
-/// Syncs that are timed; the median counts.
+/// Number of fsyncs to time. The check uses the median.
 const SYNCS: usize = 5;
-/// Bytes of the file that is synced.
+/// Bytes written before each timed fsync.
 const PROBE_BYTES: usize = 4_096;
-/// Ten thousand clients, peers and files.
+/// Recommended open file limit: enough for 10,000 clients plus peers and data files.
 const OPEN_FILES_WANTED: u64 = 12_000;
 
-/// How one check ended.
+/// The outcome of one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Ok,
@@ -66,19 +68,19 @@ pub fn check(args: CheckArgs, terminal: Terminal) -> Result<Exit, Failure> {
         .count();
     let sentence = match failed {
         0 => return Ok(Exit::Ok),
-        1 => "one check failed, so this node would not start".to_owned(),
-        many => format!("{many} checks failed, so this node would not start"),
+        1 => "1 check failed; this node cannot start".to_owned(),
+        many => format!("{many} checks failed; this node cannot start"),
     };
     Err(Failure::plain(sentence)
         .with_reason("CHECK_FAILED")
-        .with_next("mend what the list above calls failed, then antiphon check"))
+        .with_next("fix the failed checks above, then run antiphon preflight again"))
 }
 
 async fn look(config: &Config, env: &Env) -> Vec<Finding> {
     let mut findings = vec![configuration(config)];
     findings.push(port(env, "listen.api", config.listen.api).await);
     findings.push(port(env, "listen.peer", config.listen.peer).await);
-    // One that cannot be read is a finding of the configuration.
+    // The configuration check already reports an invalid admin address.
     if let Ok(Some(admin)) = config.listen.admin() {
         findings.push(port(env, "listen.admin", admin).await);
     }
@@ -94,7 +96,7 @@ fn configuration(config: &Config) -> Finding {
         true => Finding::new(
             "configuration",
             Verdict::Ok,
-            "every value is within its bounds",
+            "all values are valid",
         ),
         false => Finding::new("configuration", Verdict::Failed, problems.join("; ")),
     }
@@ -106,12 +108,13 @@ async fn port(env: &Env, key: &str, address: SocketAddr) -> Finding {
         Err(error) => Finding::new(
             key,
             Verdict::Failed,
-            format!("{address} cannot be listened on: {error}"),
+            format!("cannot listen on {address}: {error}"),
         ),
     }
 }
 
-/// One member that answers is enough to join, and a node that has joined needs none to start.
+/// Checks the members in `cluster.join` and the timing profile. An unreachable member is only a
+/// warning if another member responds or this node has already joined.
 async fn peers(env: &Env, config: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut farthest = None;
@@ -131,7 +134,8 @@ async fn peers(env: &Env, config: &Config) -> Vec<Finding> {
     findings
 }
 
-/// Whether a member answers, and how far it is: a connection takes one way there and back.
+/// Checks that a member is reachable and measures the round-trip time to it. A TCP handshake takes
+/// one round trip.
 async fn peer(env: &Env, member: &str) -> (Finding, Option<Duration>) {
     let mut quickest: Option<Duration> = None;
     for _ in 0..DIALS {
@@ -143,46 +147,48 @@ async fn peer(env: &Env, member: &str) -> (Finding, Option<Duration>) {
                 continue;
             }
             Ok(Err(error)) => format!("{member}: {error}"),
-            Err(_) => format!("{member} does not answer within {DIAL_WAIT:?}"),
+            Err(_) => format!("{member} did not respond within {DIAL_WAIT:?}"),
         };
         return (Finding::new("cluster.join", Verdict::Failed, said), None);
     }
     let ms = quickest.unwrap_or_default().as_millis();
-    let said = format!("{member} answers within {ms} ms");
+    let said = format!("{member} responded in {ms} ms");
     (Finding::new("cluster.join", Verdict::Ok, said), quickest)
 }
 
-/// Which timing profile the way to the farthest member asks for, against the one that is expected, if any is.
+/// Finds the timing profile that suits the round-trip time to the farthest member. Warns if there
+/// is none, or if the `expected` profile does not allow that much latency.
 fn profile(expected: &str, (took, member): (Duration, &str)) -> Finding {
     let profiles = node::timing_profiles();
-    let far = format!("{member} is {} ms away and back", took.as_millis());
+    let far = format!("round-trip time to {member}: {} ms", took.as_millis());
     let fits = profiles.iter().find(|(_, most)| took <= *most);
     let known = profiles.iter().find(|(name, _)| *name == expected);
     let (verdict, said) = match (fits, known) {
         (None, _) => {
-            let said = "no profile is made for that: leaders will change without need";
+            let said = "no timing profile supports this latency, so expect unnecessary leader elections";
             (Verdict::Warning, said.to_owned())
         }
         (Some((fits, _)), Some((name, most))) if took > *most => {
             let most = most.as_millis();
             let said = format!(
-                "{name} is made for {most} ms at most: leaders would change without need; found the cluster with \
-                 antiphon init --profile {fits}"
+                "profile {name} supports at most {most} ms, so expect unnecessary leader \
+                 elections; create the cluster with antiphon init --profile {fits}"
             );
             (Verdict::Warning, said)
         }
-        (Some((fits, _)), _) => (Verdict::Ok, format!("the profile {fits} fits")),
+        (Some((fits, _)), _) => (Verdict::Ok, format!("profile {fits} is suitable")),
     };
-    Finding::new("cluster.profile", verdict, format!("{far}: {said}"))
+    Finding::new("cluster.profile", verdict, format!("{far}; {said}"))
 }
 
-/// Writes and syncs a small file beside the data; an acknowledgement waits for as much.
+/// Checks that the data directory is writable and measures its fsync latency, which every
+/// acknowledgment includes.
 fn disk(folder: &Path) -> Finding {
     let probed = existing(folder).and_then(|folder| Ok((probe(&folder)?, folder)));
     match probed {
         Ok((median, folder)) => {
             let said = format!(
-                "{} is writable, a sync takes {:.1} ms",
+                "{} is writable, fsync takes {:.1} ms",
                 folder.display(),
                 median.as_secs_f64() * 1e3
             );
@@ -194,13 +200,13 @@ fn disk(folder: &Path) -> Finding {
             Finding::new("node.data_dir", verdict, said)
         }
         Err(error) => {
-            let said = format!("{} cannot be written: {error}", folder.display());
+            let said = format!("{} is not writable: {error}", folder.display());
             Finding::new("node.data_dir", Verdict::Failed, said)
         }
     }
 }
 
-/// The folder, or the nearest thing above it that exists, which must be a folder then.
+/// Returns the directory or its nearest existing ancestor. Fails if that path is not a directory.
 fn existing(folder: &Path) -> std::io::Result<PathBuf> {
     let absolute = std::path::absolute(folder)?;
     let found = absolute.ancestors().find(|above| above.exists());
@@ -236,12 +242,12 @@ fn open_files() -> Finding {
     match soft {
         Some(files) if files < OPEN_FILES_WANTED => {
             let said = format!(
-                "{files} may be open, {OPEN_FILES_WANTED} are wanted: ulimit -n {OPEN_FILES_WANTED}"
+                "the limit is {files}, but {OPEN_FILES_WANTED} is recommended: ulimit -n {OPEN_FILES_WANTED}"
             );
             Finding::new("open files", Verdict::Warning, said)
         }
-        Some(files) => Finding::new("open files", Verdict::Ok, format!("{files} may be open")),
-        None => Finding::new("open files", Verdict::Ok, "no limit is known"),
+        Some(files) => Finding::new("open files", Verdict::Ok, format!("the limit is {files}")),
+        None => Finding::new("open files", Verdict::Ok, "no limit detected"),
     }
 }
 
@@ -262,7 +268,7 @@ fn print(findings: &[Finding], output: Output, terminal: Terminal) {
         outln!("{:#}", serde_json::Value::Array(list));
         return;
     }
-    let mut table = columns(&["CHECK", "VERDICT", "SAID"]);
+    let mut table = columns(&["CHECK", "RESULT", "DETAILS"]);
     for finding in findings {
         let verdict = match finding.verdict {
             Verdict::Ok => terminal.good("o ok"),
@@ -279,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_does_not_exist_yet_is_probed_where_it_would_be_made() {
+    fn probes_missing_directory_in_nearest_ancestor() {
         let above = tempfile::tempdir().unwrap();
         let finding = disk(&above.path().join("a/b/c"));
         assert_ne!(finding.verdict, Verdict::Failed, "{}", finding.said);
@@ -287,14 +293,14 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_below_a_file_is_named() {
+    fn reports_directory_under_a_file() {
         let finding = disk(Path::new("/dev/null/data"));
         assert_eq!(finding.verdict, Verdict::Failed);
-        assert!(finding.said.starts_with("/dev/null/data cannot be written"));
+        assert!(finding.said.starts_with("/dev/null/data is not writable"));
     }
 
     #[test]
-    fn the_profile_is_judged_by_the_way_to_the_farthest_member() {
+    fn checks_profile_against_farthest_member_rtt() {
         let judged = |expected, ms| {
             let finding = profile(expected, (Duration::from_millis(ms), "fra:7402"));
             (finding.verdict, finding.said)
@@ -303,9 +309,9 @@ mod tests {
         assert_eq!(verdict, Verdict::Ok);
         assert_eq!(
             said,
-            "fra:7402 is 84 ms away and back: the profile global fits"
+            "round-trip time to fra:7402: 84 ms; profile global is suitable"
         );
-        assert_eq!(judged("global", 2).0, Verdict::Ok, "it bears less as well");
+        assert_eq!(judged("global", 2).0, Verdict::Ok, "a profile also supports lower latency");
         let (verdict, said) = judged("lan", 50);
         assert_eq!(verdict, Verdict::Warning);
         assert!(said.ends_with("antiphon init --profile regional"), "{said}");
@@ -313,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_taken_port_and_a_silent_member_are_named() {
+    async fn reports_used_port_and_unreachable_member() {
         let production = node::production(Threads::default()).unwrap();
         let env = production.env();
         let taken = env

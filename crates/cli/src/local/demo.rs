@@ -1,6 +1,8 @@
-//! The demo of `antiphon dev`: sample dialogues, so that something moves on the floor.
-//! Promise: goes through the public API like anybody else; ends with the process.
-//! Not here: real dialogues (`replay`).
+//! Demo traffic for `antiphon dev`: plays sample dialogues so that the contact center shows
+//! activity.
+//!
+//! The demo uses only the public API and runs until the process exits. See `replay` for playing
+//! recorded dialogues.
 
 mod sample;
 
@@ -15,23 +17,23 @@ use tokio::time::{sleep, timeout};
 
 use sample::{Dialogue, Side};
 
-/// A new conversation comes this often.
+/// Interval between new conversations.
 const EVERY: Duration = Duration::from_secs(4);
-/// Between two turns.
+/// Pause between two turns of a dialogue.
 const TURN_PAUSE: Duration = Duration::from_millis(1_500);
-/// Between an offer and its accept: people read first.
+/// Delay before a demo agent accepts an offer, to simulate reading it.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(800);
-/// A conversation that nobody takes is left.
+/// How long a demo customer waits for an agent before giving up.
 const ACCEPT_WAIT: Duration = Duration::from_secs(120);
-/// Two agents a language; the others are for whoever tries something.
+/// Number of demo agents per language. The remaining agents are free for users to experiment with.
 const AGENTS_PER_LANGUAGE: usize = 2;
-/// The demo's customers, told from others by this.
+/// The prefix of the demo's customer keys.
 const CUSTOMER: &str = "demo-";
 
-/// The agent who took a conversation and the epoch in which the agent speaks.
+/// The session of the agent that accepted a conversation, and the owner epoch for its actions.
 type Taken = (DeskHand, u64);
 
-/// Who waits for an agent, by customer.
+/// The demo customers that are waiting for an agent, by customer key.
 #[derive(Clone, Default)]
 struct Waiting(Arc<Mutex<HashMap<String, oneshot::Sender<Taken>>>>);
 
@@ -51,16 +53,16 @@ impl Waiting {
     }
 }
 
-/// Plays for ever.
+/// Signs in the demo agents and plays the sample dialogues in an endless loop.
 pub async fn play(addresses: Vec<String>, lane: Lane) {
     let client = match Client::connect(addresses, Options::default()) {
         Ok(client) => client,
-        Err(error) => return tracing::error!(%error, "the demo does not start"),
+        Err(error) => return tracing::error!(%error, "cannot start the demo"),
     };
     let waiting = Waiting::default();
     match client.supervisor().agents("").await {
         Ok(all) => seat(&client, all.agents, &waiting, &lane),
-        Err(error) => return tracing::error!(%error, "the demo has no agents"),
+        Err(error) => return tracing::error!(%error, "cannot list agents for the demo"),
     }
     for (count, dialogue) in sample::DIALOGUES.iter().cycle().enumerate() {
         let play = one(client.clone(), dialogue, count, waiting.clone());
@@ -69,7 +71,7 @@ pub async fn play(addresses: Vec<String>, lane: Lane) {
     }
 }
 
-/// Gives seats to the first agents of each language.
+/// Starts sessions for the first `AGENTS_PER_LANGUAGE` agents of each language.
 fn seat(client: &Client, agents: Vec<api::AgentSummary>, waiting: &Waiting, lane: &Lane) {
     let mut seated: HashMap<String, usize> = HashMap::new();
     for agent in agents {
@@ -108,7 +110,7 @@ async fn accept(hand: DeskHand, offer: api::Offer, waiting: Waiting) {
     hand.offer_shown(&offer.offer_id);
     sleep(ACCEPT_PAUSE).await;
     let Ok(done) = hand.accept(&offer).await else {
-        return; // lapsed or taken back
+        return; // The offer expired or was withdrawn.
     };
     let customer = offer.conversation.unwrap_or_default().customer;
     if let Some(taken) = waiting.take(&customer) {
@@ -158,7 +160,7 @@ async fn talk(
         }
         sleep(TURN_PAUSE).await;
         hand.close(id, epoch, "answered").await?;
-        hand.finish_wrap_up(id, epoch).await.ok(); // the queue may have no wrap-up
+        hand.finish_wrap_up(id, epoch).await.ok(); // The queue may have no wrap-up.
         let rate = api::RateRequest {
             conversation_id: id.clone(),
             score: 5,

@@ -1,6 +1,8 @@
-//! `antiphon dev`: three sites in one process.
-//! Promise: starts with what the program carries; prints where to connect and what to try.
-//! Not here: the nodes (`node::dev`), the sample dialogues (`demo`).
+//! `antiphon dev`: runs a three-site development cluster in one process.
+//!
+//! The command needs no configuration files. It prints the addresses to connect to and some
+//! commands to try. The nodes are started by the server's `dev` module, and sample traffic comes
+//! from `demo`.
 
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use crate::local::process::{self, Signals};
 use crate::local::{demo, of_node};
 use crate::terminal::Terminal;
 
-/// Three sites of one process find each other sooner, also on a slow machine.
+/// How long to wait for the cluster to form before printing a hint. Even a slow machine needs less.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, Failure> {
@@ -29,10 +31,11 @@ pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, Failure> {
     ended
 }
 
-/// Three nodes at once would bury what there is to read; `ANTIPHON_LOG_LEVEL` says otherwise.
+/// Returns `ANTIPHON_LOG_LEVEL`, or `error` by default, because logs from three nodes would bury
+/// the banner.
 #[allow(
     clippy::disallowed_methods,
-    reason = "the command line reads the environment"
+    reason = "the CLI may read environment variables"
 )]
 fn log_level() -> String {
     std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error".to_owned())
@@ -78,19 +81,20 @@ async fn run(args: DevArgs, env: Env, (terminal, logs): (Terminal, Logs)) -> Res
     ended
 }
 
-/// Says once what may be wrong if the sites do not find each other; never ends.
+/// Prints a hint once if the cluster does not form in time. Never returns.
 async fn wonder(args: &DevArgs) {
     tokio::time::sleep(PATIENCE).await;
     if let Some(data) = &args.data {
         eprintln!(
-            "the sites have not found each other yet; if {} was made with another --port, start with that one",
+            "the cluster has not formed yet; if {} was created with a different --port, restart \
+             with that port",
             data.display()
         );
     }
     std::future::pending::<()>().await;
 }
 
-/// Lets the sites work until a signal comes.
+/// Runs the demo, if enabled, until a signal arrives or a node fails.
 async fn attend(
     args: &DevArgs,
     dev: &Dev,
@@ -113,7 +117,7 @@ async fn attend(
     ended
 }
 
-/// Where the nodes listen, in the order of the sites.
+/// The nodes' API addresses and metrics URLs, in site order.
 struct Places {
     api: Vec<String>,
     admin: Vec<String>,
@@ -146,11 +150,11 @@ fn banner(args: &DevArgs, places: &Places, terminal: Terminal) -> String {
     }
     let metrics = format!("  metrics  {}\n", places.admin.join("   "));
     let state = match &args.data {
-        Some(folder) => format!("kept in {}", folder.display()),
+        Some(folder) => format!("stored in {}", folder.display()),
         None => "in memory".to_owned(),
     };
     let distance = if args.wan {
-        ", as far apart as three continents"
+        ", with simulated intercontinental latency"
     } else {
         ""
     };
@@ -160,7 +164,7 @@ fn banner(args: &DevArgs, places: &Places, terminal: Terminal) -> String {
     );
     let demo = match args.no_demo {
         true => "",
-        false => "  demo  sample dialogues are playing; --no-demo leaves the floor empty\n",
+        false => "  demo  sample dialogues are playing; use --no-demo to turn them off\n",
     };
     let all = addresses.join(",");
     let first = addresses.first().map_or("", String::as_str);
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_banner_says_where_to_connect_and_what_to_try() {
+    fn banner_shows_addresses_and_example_commands() {
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
         let places = Places {
             api: addresses.to_vec(),

@@ -1,7 +1,7 @@
-//! The process of one node: log, signals, end.
-//! Promise: the first SIGTERM or SIGINT drains the node and exits 0; the second one exits at once; SIGHUP
-//! reads the configuration again.
-//! Not here: what draining is (`node`).
+//! Runs a node as a process: logging, signal handling and shutdown.
+//!
+//! The first SIGTERM or SIGINT drains the node and exits with status 0. A second one exits
+//! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
 use std::io::IsTerminal as _;
 use std::sync::Arc;
@@ -18,12 +18,13 @@ use crate::failure::{Exit, Failure};
 use crate::local::of_node;
 use crate::local::settings::{self, Layers};
 
-/// Tasks that are left after a node's end are given up after this.
+/// How long to wait for remaining tasks after a node shuts down.
 const LANES_GRACE: Duration = Duration::from_millis(500);
-/// What a shell says of a process that ended by SIGINT.
+/// The conventional exit status of a process terminated by SIGINT.
 const INTERRUPTED: i32 = 130;
 
-/// Runs a node until a signal ends it; `layers` read its configuration again on SIGHUP.
+/// Runs a node until it receives a termination signal or fails. SIGHUP reloads the configuration
+/// from `layers`.
 pub fn run(layered: Layered, layers: Layers) -> Result<Exit, Failure> {
     let config = &layered.config;
     let process = Process {
@@ -36,19 +37,19 @@ pub fn run(layered: Layered, layers: Layers) -> Result<Exit, Failure> {
     ended
 }
 
-/// Makes the node's log that of this process.
+/// Installs the node's logger as the global tracing subscriber.
 pub fn start_log(config: &Config, place: Place) -> Result<Logs, Failure> {
     let terminal = std::io::stderr().is_terminal();
     let (subscriber, logs) = subscriber(config, place, terminal, std::io::stderr)
         .map_err(|error| settings::invalid(&error.to_string()))?;
     tracing::subscriber::set_global_default(subscriber)
         .map_err(|error| Failure::plain(error.to_string()))?;
-    // What a panic says may be what a customer wrote: only its place goes into the log.
+    // A panic message may contain customer text, so only its source location is logged.
     runtime::panics::log_places();
     Ok(logs)
 }
 
-/// Ends the lanes of a process that started nodes.
+/// Shuts down the executors, giving their tasks a short grace period.
 pub fn end(production: Production) {
     production.shutdown(LANES_GRACE);
 }
@@ -68,7 +69,7 @@ async fn serve(layered: Layered, env: Env, process: Process) -> Result<Exit, Fai
             biased;
             () = signals.next() => break Ok(Exit::Ok),
             error = node.failure() => break Err(Failure::plain(error.to_string())),
-            // The log has said what came of it; nobody else waits for an answer.
+            // The reload logs its own result, and there is no caller to return it to.
             _ = hangup.recv() => drop(node.reload("SIGHUP")),
         }
     };
@@ -77,7 +78,7 @@ async fn serve(layered: Layered, env: Env, process: Process) -> Result<Exit, Fai
     ended
 }
 
-/// The line that says that the API listens; tools wait for it.
+/// Prints the `ready` line, which scripts wait for to know that the API is listening.
 fn announce(node: &Node) {
     let addresses = node.addresses();
     let name = &node.identity().node_name;
@@ -90,14 +91,14 @@ fn announce(node: &Node) {
     );
 }
 
-/// SIGTERM and SIGINT.
+/// A listener for SIGTERM and SIGINT.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    /// Takes both signals over.
+    /// Installs handlers for both signals.
     pub fn listen() -> Result<Self, Failure> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -105,7 +106,7 @@ impl Signals {
         })
     }
 
-    /// Waits for one of them.
+    /// Waits for either signal.
     pub async fn next(&mut self) {
         tokio::select! {
             biased;
@@ -114,7 +115,7 @@ impl Signals {
         }
     }
 
-    /// From now on a signal ends the process at once.
+    /// Spawns a task that exits the process immediately on the next signal.
     pub fn exit_at_the_next(mut self, lane: &Lane) {
         let exit = async move {
             self.next().await;

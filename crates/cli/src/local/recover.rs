@@ -1,6 +1,7 @@
-//! `antiphon recover`: the last resort after the loss of a majority.
-//! Promise: what is left and what is lost is told group by group; without the flag that names the loss nothing is done.
-//! Not here: writing it (`node`).
+//! `antiphon recover`: the last resort after a majority of nodes is permanently lost.
+//!
+//! The command reports, for each group, which data survives and which is lost. It changes nothing
+//! without `--accept-data-loss`. The `server` crate performs the recovery.
 
 use node::{RecoverError, Remains};
 use runtime::real::Threads;
@@ -11,7 +12,8 @@ use crate::date;
 use crate::failure::{Exit, Failure};
 use crate::table::{columns, indented};
 
-/// Makes this node the whole cluster.
+/// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
+/// be lost and returns a refusal.
 pub fn recover(args: &RecoverArgs) -> Result<Exit, Failure> {
     let layered = settings::load(&args.node, &[])?;
     let config = &layered.config;
@@ -26,25 +28,25 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, Failure> {
     let recovered = recovered.map_err(|error| refused(&error))?;
     show(&recovered.remains);
     eprintln!(
-        "{} is the whole cluster now, under the id {}",
+        "{} is now a single-node cluster with ID {}",
         recovered.remains.node, recovered.cluster_id
     );
     if !config.cluster.join.is_empty() {
-        eprintln!("take cluster.join out of the configuration: it names nodes of the old cluster");
+        eprintln!("remove cluster.join from the configuration: it lists nodes of the old cluster");
     }
-    eprintln!("now: antiphon serve");
+    eprintln!("next, start this node: antiphon serve");
     eprintln!(
-        "then, on every other site, with an empty data directory: antiphon join {} --site SITE",
+        "then, at each other site, with an empty data directory: antiphon join {} --site SITE",
         super::dialled(config)
     );
     Ok(Exit::Ok)
 }
 
 fn unconfirmed(dir: &str) -> Failure {
-    let sentence = "every other node would be given up for good, and what this one lacks be lost";
-    let refused = Failure::plain(format!("{sentence}: nothing was done to {dir}"));
+    let sentence = "recovery permanently abandons all other nodes and loses any data that this node lacks";
+    let refused = Failure::plain(format!("{sentence}; {dir} was not changed"));
     refused.with_exit(Exit::Refused).with_next(
-        "wait for a majority of the sites instead; else the same command with --i-lose-data",
+        "wait for a majority of sites to return, or run the same command with --accept-data-loss",
     )
 }
 
@@ -61,10 +63,11 @@ fn refused(error: &RecoverError) -> Failure {
 
 fn show(remains: &Remains) {
     out!("{}", table(remains));
-    eprintln!("what was acknowledged after these times is lost");
+    eprintln!("data acknowledged after these times is lost");
     if !remains.lost.is_empty() {
         eprintln!(
-            "lost whole, because {} has no replica: {}; their customers begin anew in a cell that is here",
+            "{} has no replica of these cells, so they are lost entirely: {}; their customers \
+             start new conversations in a surviving cell",
             remains.node,
             remains.lost.join(", ")
         );
@@ -72,7 +75,7 @@ fn show(remains: &Remains) {
 }
 
 fn table(remains: &Remains) -> String {
-    let mut table = columns(&["GROUP", "LAST ENTRY>", "UNTIL", "OPEN CONVERSATIONS>"]);
+    let mut table = columns(&["GROUP", "LAST ENTRY>", "DATA UNTIL", "OPEN CONVERSATIONS>"]);
     for left in &remains.groups {
         table.add_row([
             left.group.clone(),
@@ -82,7 +85,7 @@ fn table(remains: &Remains) -> String {
         ]);
     }
     for cell in &remains.lost {
-        table.add_row([cell.clone(), "-".into(), "lost whole".into(), "-".into()]);
+        table.add_row([cell.clone(), "-".into(), "lost entirely".into(), "-".into()]);
     }
     indented(&table)
 }

@@ -1,6 +1,8 @@
-//! Settings of a node: flags over environment over file over defaults, and the file that `init` writes.
-//! Promise: a file that exists is never written over; every fault of every layer is printed.
-//! Not here: the keys (`node::config`).
+//! Loads a node's configuration and writes the file that `init` and `join` create.
+//!
+//! The order of precedence is flags, environment variables, the file, then defaults. Errors in all
+//! layers are printed together. An existing file is never overwritten. The keys are defined in the
+//! server's `config` module.
 
 use std::path::{Path, PathBuf};
 
@@ -9,29 +11,29 @@ use node::config::{ConfigFault, Layered, Origin, Settings, Sources};
 use crate::args::NodeArgs;
 use crate::failure::{Exit, Failure};
 
-/// The file that is read where none is named.
+/// The configuration file used when `--config` is not given.
 const FILE_DEFAULT: &str = "antiphon.toml";
 
-/// The file of these arguments, whether it exists or not.
+/// Returns the path of the configuration file, which may not exist yet.
 pub fn file_to_write(args: &NodeArgs) -> PathBuf {
     args.config
         .clone()
         .unwrap_or_else(|| PathBuf::from(FILE_DEFAULT))
 }
 
-/// The layers of a process, to be read again while it runs. Its flags stay what they were.
+/// The configuration sources of a running process, kept for reloads. The flags stay fixed.
 pub struct Layers {
-    /// The flags, and which file.
+    /// The command-line flags, including the path of the file.
     args: NodeArgs,
-    /// Keys that the command itself set.
+    /// Keys set by the command itself.
     more: Vec<(String, String)>,
-    /// The process began with a file. One that has gone, for instance while it is written anew, is a fault
-    /// then, and not a configuration of defaults.
+    /// Whether the file existed at startup. If so, a missing file (for example, while it is being
+    /// replaced) fails the reload instead of resetting every key to its default.
     had_file: bool,
 }
 
 impl Layers {
-    /// Those of a process that begins now.
+    /// Captures the configuration sources at process startup.
     pub fn new(args: NodeArgs, more: Vec<(String, String)>) -> Self {
         Self {
             had_file: file_to_write(&args).exists(),
@@ -54,7 +56,7 @@ impl Settings for Layers {
         let sources = sources(&self.args, &self.more);
         let sources = sources.map_err(|failure| self.fault(failure.sentence))?;
         if self.had_file && sources.file.is_none() {
-            return Err(self.fault("it was there when the node started and has gone"));
+            return Err(self.fault("the file existed when the node started but is now missing"));
         }
         Layered::load(&sources)
     }
@@ -68,18 +70,19 @@ fn sources(args: &NodeArgs, more: &[(String, String)]) -> Result<Sources, Failur
     })
 }
 
-/// The configuration in force. `more` are keys that the command itself sets.
+/// Loads the effective configuration and prints any errors. `overrides` are keys set by the command
+/// itself.
 pub fn load(args: &NodeArgs, more: &[(String, String)]) -> Result<Layered, Failure> {
     Layered::load(&sources(args, more)?).map_err(|faults| {
         faults.iter().for_each(|fault| eprintln!("{fault}"));
         invalid(match faults.len() {
-            1 => "the configuration has a fault",
-            _ => "the configuration has faults",
+            1 => "the configuration has an error",
+            _ => "the configuration has errors",
         })
     })
 }
 
-/// A configuration that cannot work.
+/// Returns a `CONFIG_INVALID` failure with the given message.
 pub fn invalid(sentence: &str) -> Failure {
     let failure = Failure::plain(sentence).with_reason("CONFIG_INVALID");
     failure
@@ -89,7 +92,7 @@ pub fn invalid(sentence: &str) -> Failure {
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "the command line reads the environment"
+    reason = "the CLI may read environment variables"
 )]
 fn environment() -> Vec<(String, String)> {
     std::env::vars_os()
@@ -98,7 +101,9 @@ fn environment() -> Vec<(String, String)> {
         .collect()
 }
 
-/// A named file may be missing only for the commands that write it, which name sites by flags.
+/// Returns the path and contents of the configuration file, if it exists. A file named by
+/// `--config` may be missing only if `--site` is given, as it is for the commands that create the
+/// file.
 fn file(args: &NodeArgs) -> Result<Option<(String, String)>, Failure> {
     let path = file_to_write(args);
     let shown = path.display().to_string();
@@ -131,7 +136,7 @@ fn flags(args: &NodeArgs, more: &[(String, String)]) -> Result<Vec<(String, Stri
         .into_iter()
         .filter_map(|(key, value)| value.clone().map(|value| (key.to_owned(), value)))
         .collect();
-    // Written into a file, a relative folder would mean another one wherever the file is used.
+    // Make the path absolute so that the written file works from any working directory.
     for (key, value) in &mut flags {
         if key == "node.data_dir" {
             *value = std::path::absolute(&*value)?.display().to_string();
@@ -150,7 +155,7 @@ fn flags(args: &NodeArgs, more: &[(String, String)]) -> Result<Vec<(String, Stri
     Ok(flags)
 }
 
-/// Writes what is not a default to a file that does not exist yet; whether it did.
+/// Writes the non-default values to a new file. Returns false if the file already exists.
 pub fn write(path: &Path, layered: &Layered) -> Result<bool, Failure> {
     use std::io::Write as _;
     let opened = std::fs::File::options()
@@ -172,7 +177,8 @@ pub fn write(path: &Path, layered: &Layered) -> Result<bool, Failure> {
     Ok(true)
 }
 
-/// A flag that the file does not repeat is forgotten at the next start.
+/// Warns about each value set by a flag, because it is not saved and will not apply at the next
+/// start.
 fn remind_of_flags(path: &Path, layered: &Layered) {
     let values = layered.values();
     let flags = values
@@ -180,14 +186,14 @@ fn remind_of_flags(path: &Path, layered: &Layered) {
         .filter(|(_, _, origin)| *origin == Origin::Flag);
     for (key, value, _) in flags {
         eprintln!(
-            "note: {key} = {value} came by flag; {} exists and was left as it is",
+            "note: {key} = {value} was set by a flag and is not saved; the existing file {} was not changed",
             path.display()
         );
     }
 }
 
 fn text(layered: &Layered) -> String {
-    let mut text = String::from("# Every key with its default: antiphon config default\n");
+    let mut text = String::from("# To list all keys and their defaults, run: antiphon config default\n");
     let mut section = String::new();
     for (key, value, origin) in layered.values() {
         let Some((of, name)) = key.split_once('.') else {
@@ -219,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back_as_the_same_configuration() {
+    fn written_file_loads_as_same_configuration() {
         let members = [("cluster.join".to_owned(), "a:1,b:2".to_owned())];
         let layered = load(&args("fra", &["limits.connections = 7"]), &members).unwrap();
         let sources = Sources {
@@ -232,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_gone_is_a_fault_and_not_a_configuration_of_defaults() {
+    fn reload_fails_if_file_was_removed() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("antiphon.toml");
         let args = NodeArgs {
@@ -240,24 +246,24 @@ mod tests {
             ..args("fra", &[])
         };
         let without = Layers::new(args.clone(), Vec::new());
-        assert!(without.read().is_ok(), "it never had one");
+        assert!(without.read().is_ok(), "a file that never existed is not an error");
         std::fs::write(&path, "[limits]\nconnections = 10\n").unwrap();
         let layers = Layers::new(args, Vec::new());
         assert_eq!(layers.read().unwrap().config.limits.connections, 10);
         std::fs::remove_file(&path).unwrap();
         let faults = layers.read().unwrap_err();
         assert_eq!(faults[0].place, path.display().to_string());
-        assert!(faults[0].message.contains("has gone"), "{faults:?}");
+        assert!(faults[0].message.contains("is now missing"), "{faults:?}");
     }
 
     #[test]
-    fn a_flag_without_a_value_is_a_usage_error() {
+    fn set_flag_without_value_is_usage_error() {
         let failure = load(&args("fra", &["limits.connections"]), &[]).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
     }
 
     #[test]
-    fn a_file_that_exists_is_left_as_it_is() {
+    fn existing_file_is_not_overwritten() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("antiphon.toml");
         std::fs::write(&path, "# mine\n").unwrap();

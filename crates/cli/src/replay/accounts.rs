@@ -1,34 +1,36 @@
-//! Accounts: on which channel account a customer of a language writes in, by the floor plan.
-//! Promise: an account whose queue asks for the language if there is one, else the first of the plan.
-//! Not here: which queue the conversation enters: the plan's intake table decides that.
+//! Chooses the channel account that a replayed customer uses, based on the customer's language.
+//!
+//! An account whose queue requires the language is preferred. Otherwise, the first account of the
+//! routing configuration is used. The intake rules still decide which queue the conversation
+//! enters.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail};
 
-/// The accounts of a plan.
+/// The channel accounts of a routing configuration.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Accounts {
-    /// Names with the languages that their own queues ask for.
+    /// Each account's name, with the languages that its default queue requires.
     accounts: Vec<(String, BTreeSet<String>)>,
 }
 
 impl Accounts {
-    /// Of the plan's text.
+    /// Reads the accounts from a routing configuration in TOML. Fails if there are none.
     pub fn of_plan(text: &str) -> anyhow::Result<Self> {
-        let plan: toml::Table = text.parse().context("the floor plan is not TOML")?;
+        let plan: toml::Table = text.parse().context("the routing configuration is not valid TOML")?;
         let mut accounts = Vec::new();
-        for (name, account) in table(&plan, "account") {
+        for (name, account) in table(&plan, "channel_account") {
             let queue = account.get("queue").and_then(toml::Value::as_str);
             accounts.push((name.clone(), languages(&plan, queue.unwrap_or_default())));
         }
         if accounts.is_empty() {
-            bail!("the floor plan has no channel account on which customers could write in");
+            bail!("the routing configuration has no channel accounts; add one to replay dialogues");
         }
         Ok(Self { accounts })
     }
 
-    /// The account for customers of `language`.
+    /// Returns the account for customers that speak `language`.
     pub fn of(&self, language: &str) -> &str {
         let fits = self
             .accounts
@@ -39,7 +41,7 @@ impl Accounts {
     }
 }
 
-/// Entries of a table of tables.
+/// Returns the subtables of the top-level table `name`.
 fn table<'a>(
     plan: &'a toml::Table,
     name: &str,
@@ -49,7 +51,7 @@ fn table<'a>(
     entries.filter_map(|(name, value)| value.as_table().map(|value| (name, value)))
 }
 
-/// The languages that a queue asks for.
+/// Returns the languages that `queue` requires.
 fn languages(plan: &toml::Table, queue: &str) -> BTreeSet<String> {
     let found = table(plan, "queue").find(|(name, _)| *name == queue);
     let asked = found.and_then(|(_, queue)| queue.get("languages")?.as_table());
@@ -65,9 +67,9 @@ mod tests {
     use super::*;
 
     const PLAN: &str = r#"
-        [account.web-eu]
+        [channel_account.web-eu]
         queue = "orders-en"
-        [account.web-cn]
+        [channel_account.web-cn]
         queue = "orders-zh"
         [queue.orders-en]
         languages = { en = 3 }
@@ -76,7 +78,7 @@ mod tests {
     "#;
 
     #[test]
-    fn the_account_follows_the_language_of_its_queue() {
+    fn selects_account_by_queue_language() {
         let accounts = Accounts::of_plan(PLAN).unwrap();
         assert_eq!(accounts.of("zh"), "web-cn");
         assert_eq!(accounts.of("en"), "web-eu");
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_without_accounts_is_refused() {
+    fn rejects_config_without_accounts() {
         assert!(Accounts::of_plan("[queue.a]").is_err());
     }
 }

@@ -1,23 +1,25 @@
-//! Asks: the calls of a play, repeated until they are answered.
-//! Promise: a call keeps its request id as long as its speaker stays the same; a reply that may be
-//! stored is looked for in the transcript before another owner says it anew.
-//! Not here: the order of the calls (`play`).
+//! The API calls of a replayed dialogue, with retries.
+//!
+//! Retries reuse the request ID as long as the sender is the same. If the assignee changes while a
+//! reply's outcome is unknown, the transcript is checked before the new assignee resends it. `play`
+//! determines the order of the calls.
 
 use client::api::{self, ErrorReason, work_request::Request};
 use client::{ActFailed, CallError};
 
 use super::play::{Owner, Play};
 
-/// Wrap-up ends by itself after its limit, so it is not asked for without end.
+/// Maximum attempts to finish wrap-up. A few are enough, because wrap-up also ends on its own after
+/// a timeout.
 const WRAP_UP_ATTEMPTS: usize = 3;
 
-/// A turn that was acknowledged.
+/// A turn that the server acknowledged.
 pub struct Spoken {
-    /// The customer's key or the agent's name.
+    /// The sender: a customer key or an agent name.
     pub name: String,
-    /// The id under which it stands.
+    /// The request ID under which the message is stored.
     pub request_id: String,
-    /// Its place.
+    /// The message's sequence number in the transcript.
     pub sequence: u64,
 }
 
@@ -104,7 +106,7 @@ impl Play {
         }
     }
 
-    /// Where a message with this id stands, if it is stored.
+    /// Returns the sequence number of the message with `request_id`, if the transcript contains it.
     async fn find(&mut self, request_id: &str) -> anyhow::Result<Option<u64>> {
         let stage = self.stage.clone();
         let id = self.conversation_id.clone();
@@ -158,7 +160,8 @@ impl Play {
         }
     }
 
-    /// Frees the agent at once. Nothing is lost when it fails: wrap-up ends after its limit.
+    /// Ends wrap-up to free the agent immediately. Failures are ignored, because wrap-up also ends
+    /// after a timeout.
     pub(super) async fn finish_wrap_up(&mut self) {
         let Some(owner) = self.owner else { return };
         let finish = Request::FinishWrapUp(api::FinishWrapUpRequest {
@@ -172,7 +175,7 @@ impl Play {
             match hand.act(finish.clone()).await {
                 Err(failed) if failed.error.is_retryable() => continue,
                 Err(failed) => {
-                    tracing::debug!(error = %failed.error, "wrap-up was not finished");
+                    tracing::debug!(error = %failed.error, "failed to finish wrap-up");
                     return;
                 }
                 Ok(_) => return,
@@ -181,7 +184,8 @@ impl Play {
     }
 }
 
-/// The speaker's seat or epoch has passed: the conversation goes on with whoever holds it next.
+/// Returns true if the error means that the agent's session or owner epoch is stale, so the next
+/// assignee should continue the conversation.
 fn moved(reason: ErrorReason) -> bool {
     matches!(
         reason,

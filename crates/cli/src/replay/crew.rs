@@ -1,19 +1,20 @@
-//! Crew: which agents of the plan take a seat when not all of them shall.
-//! Promise: every queue that one more agent can help to serve gets its turn, those with the fewest
-//! first; queues that nobody of the crew can serve are named.
-//! Not here: who gets which conversation: the machine alone decides that.
+//! Selects which agents sign in when a replay uses only some of the configured agents.
+//!
+//! Selection is greedy and favors the queues with the fewest agents so far. Queues that no selected
+//! agent can serve are reported. The ACD alone decides which agent gets which conversation.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use client::api;
 
-/// The worth of the first agent of a queue; each further one is worth half of the one before.
+/// The score for adding a queue's first agent. Each further agent scores half as much as the
+/// previous one.
 const GAIN: u64 = 1 << HALVINGS_MAX;
-/// After so many agents one more is worth 1.
+/// The number of agents after which each further agent scores 1.
 const HALVINGS_MAX: u64 = 40;
 
-/// What each queue asks of an agent, by the plan.
+/// The skill and language requirements of each queue.
 #[derive(Debug, Default)]
 pub struct Queues(BTreeMap<String, Needs>);
 
@@ -24,9 +25,9 @@ struct Needs {
 }
 
 impl Queues {
-    /// Of the plan's text.
+    /// Reads the requirements from a routing configuration in TOML.
     pub fn of_plan(text: &str) -> anyhow::Result<Self> {
-        let plan: toml::Table = text.parse().context("the floor plan is not TOML")?;
+        let plan: toml::Table = text.parse().context("the routing configuration is not valid TOML")?;
         let queues = plan.get("queue").and_then(toml::Value::as_table);
         let queues = queues.into_iter().flatten().map(|(name, queue)| {
             let needs = Needs {
@@ -38,7 +39,7 @@ impl Queues {
         Ok(Self(queues.collect()))
     }
 
-    /// So many agents; all without a number.
+    /// Selects up to `wanted` agents, or all of them if `wanted` is `None`.
     pub fn crew(
         &self,
         mut all: Vec<api::AgentSummary>,
@@ -71,7 +72,7 @@ impl Queues {
         crew
     }
 
-    /// Queues that nobody of the crew can serve.
+    /// Returns the queues that none of the selected agents can serve.
     pub fn unserved(&self, crew: &[api::AgentSummary]) -> Vec<&str> {
         let served = |needs: &Needs| crew.iter().any(|agent| needs.are_met_by(agent));
         let unserved = self.0.iter().filter(|(_, needs)| !served(needs));
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn two_agents_serve_two_queues() {
+    fn selects_agents_that_cover_all_queues() {
         let queues = Queues::of_plan(PLAN).unwrap();
         let crew = queues.crew(all(), Some(2));
         assert_eq!(names(&crew), ["ann", "dai"]);
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_nobody_can_serve_is_named() {
+    fn reports_unserved_queue() {
         let queues = Queues::of_plan(PLAN).unwrap();
         let crew = queues.crew(all(), Some(1));
         assert_eq!(names(&crew), ["ann"]);
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn all_take_a_seat_where_no_number_is_given() {
+    fn selects_all_agents_by_default() {
         let queues = Queues::of_plan(PLAN).unwrap();
         assert_eq!(queues.crew(all(), None).len(), 4);
         assert_eq!(queues.crew(all(), Some(9)).len(), 4);

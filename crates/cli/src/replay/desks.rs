@@ -1,8 +1,11 @@
-//! Desks: the agents of the plan, one Work stream each, who take what the machine offers them.
-//! Promise: an offer of a play is shown and accepted at once; a seat whose stream ended logs in again;
-//! what earlier replays left behind is closed, what others own is passed by; sessions that were begun
-//! here are ended here.
-//! Not here: what agents say (`play`), who hears of it (`switchboard`).
+//! The simulated agents of a replay, each with its own agent session stream.
+//!
+//! An agent acknowledges and accepts offers from a replay immediately, declines all others, and
+//! signs in again if its stream ends. It closes conversations left over from earlier replays and
+//! leaves other assigned conversations alone. Sessions that the replay started are ended when it
+//! finishes.
+//!
+//! `player` sends the agents' messages, and `event_router` delivers the agents' events to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,23 +22,25 @@ use tokio::time::Instant;
 
 use super::switchboard::{News, Seen, Switchboard};
 
-/// Customers of replays are named so; what is named so and not of this replay was left behind.
+/// The prefix of replayed customers' keys. A conversation with this prefix that is not part of the
+/// current replay is left over from an earlier one.
 pub const CUSTOMER_PREFIX: &str = "replay-";
-/// A seat whose stream ended logs in again after this.
+/// Delay before an agent signs in again after its stream ends.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// All seats.
+/// All simulated agents of a replay.
 pub struct Desks {
     seats: Vec<Arc<Seat>>,
     tasks: Vec<Task<()>>,
     stop: StopSource,
 }
 
-/// One agent's seat.
+/// The state of one simulated agent.
 struct Seat {
     index: usize,
     agent: String,
-    /// Whether the agent was logged in before: then only this device leaves at the end.
+    /// Whether the agent was already signed in before the replay. If so, only this device signs out
+    /// at the end.
     was_here: bool,
     device_id: String,
     hand: watch::Sender<Option<DeskHand>>,
@@ -45,7 +50,7 @@ struct Seat {
 type Acting = FuturesUnordered<BoxFuture<'static, ()>>;
 
 impl Desks {
-    /// Seats `agents`.
+    /// Spawns a task for each of `agents` that signs in and handles offers.
     pub fn open(
         client: &Client,
         lane: &Lane,
@@ -56,7 +61,7 @@ impl Desks {
         let mut seats = Vec::new();
         let mut tasks = Vec::new();
         for (index, agent) in agents.iter().enumerate() {
-            let seat = Arc::new(Seat {
+            let member = Arc::new(Seat {
                 index,
                 agent: agent.agent.clone(),
                 was_here: agent.session != 0,
@@ -64,19 +69,19 @@ impl Desks {
                 hand: watch::Sender::new(None),
                 switchboard: switchboard.clone(),
             });
-            let attend = seat.clone().attend(client.clone(), stop.token());
+            let attend = member.clone().attend(client.clone(), stop.token());
             tasks.push(lane.spawn("seat", attend));
-            seats.push(seat);
+            seats.push(member);
         }
         Self { seats, tasks, stop }
     }
 
-    /// The agent's name at a seat.
+    /// Returns the name of the agent at `agent_index`.
     pub fn agent(&self, seat: usize) -> &str {
         &self.seats[seat].agent
     }
 
-    /// The seat's hand, as soon as the agent has one.
+    /// Returns the agent's session handle, waiting until a session exists.
     pub async fn hand(&self, seat: usize) -> DeskHand {
         let mut hands = self.seats[seat].hand.subscribe();
         loop {
@@ -89,11 +94,11 @@ impl Desks {
         }
     }
 
-    /// Ends the sessions and waits until all have.
+    /// Ends all sessions and waits for their tasks to finish.
     pub async fn close(self) {
         self.stop.stop();
         for task in self.tasks {
-            // A seat that panicked has been logged by its lane.
+            // The executor has already logged any panic in the task.
             task.await.ok();
         }
     }
@@ -119,7 +124,7 @@ impl Seat {
         }
     }
 
-    /// Until the desk ends or the replay is over.
+    /// Handles session events until the session ends or the replay stops.
     async fn serve(&self, mut desk: AgentDesk, stop: &Stop) {
         let hand = desk.hand();
         let mut acting = Acting::new();
@@ -132,7 +137,7 @@ impl Seat {
                 event = desk.next() => match event {
                     None => return,
                     Some(DeskEvent::Ended(error)) => {
-                        tracing::warn!(agent = self.agent, %error, "the desk ended");
+                        tracing::warn!(agent = self.agent, %error, "agent session ended");
                         return;
                     }
                     Some(event) => self.on(event, &hand, &mut acting, &mut customers).await,
@@ -152,7 +157,7 @@ impl Seat {
             ..Default::default()
         });
         if let Err(error) = hand.act(leave).await {
-            tracing::debug!(agent = self.agent, %error, "the session was not ended");
+            tracing::debug!(agent = self.agent, %error, "failed to sign out");
         }
     }
 
@@ -191,7 +196,7 @@ impl Seat {
         let (customer, switchboard) = (customer.to_owned(), self.switchboard.clone());
         acting.push(Box::pin(async move {
             if !ours {
-                let why = "not of this replay";
+                let why = "not part of this replay";
                 let declined = hand.decline(&offer.offer_id, why).await;
                 return log("decline", declined.err());
             }
@@ -229,10 +234,11 @@ impl Seat {
         } else if customer.starts_with(CUSTOMER_PREFIX) {
             let hand = hand.clone();
             acting.push(Box::pin(async move {
-                // Refused when it is in wrap-up already: then only the second step is left.
+                // The close is refused if the conversation is already in wrap-up. Only the second
+                // step is needed then.
                 log(
                     "close",
-                    hand.close(&id, epoch, "left behind by a replay")
+                    hand.close(&id, epoch, "left over from an earlier replay")
                         .await
                         .err(),
                 );
@@ -267,6 +273,6 @@ impl Seat {
 
 fn log(act: &str, failed: Option<client::ActFailed>) {
     if let Some(error) = failed {
-        tracing::debug!(act, %error, "an act of an agent failed");
+        tracing::debug!(act, %error, "agent action failed");
     }
 }

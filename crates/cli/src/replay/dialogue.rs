@@ -1,6 +1,7 @@
-//! Dialogues: what customers and agents said to each other, one JSON object a line.
-//! Promise: a line that does not fit is named by file and line; nothing is left out silently.
-//! Not here: playing them (`play`; `chaos`, which shares this file).
+//! Reads recorded customer and agent dialogues from JSON Lines files.
+//!
+//! An invalid line is reported with its file and line number, and is never skipped silently. The
+//! `chaos` crate also includes this file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,69 +9,70 @@ use std::sync::Arc;
 use anyhow::bail;
 use serde::Deserialize;
 
-/// A line is at most 4 MiB: 2,000 turns of 2 KiB, the most that one conversation holds.
+/// Maximum line length of 4 MiB, which fits the largest conversation: 2,000 turns of 2 KiB.
 const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Who speaks.
+/// The speaker of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Side {
-    /// Writes in.
+    /// The customer.
     Customer,
-    /// Answers.
+    /// The agent.
     Agent,
 }
 
 /// One message of a dialogue.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Turn {
-    /// Who says it.
+    /// The speaker.
     pub from: Side,
-    /// What is said.
+    /// The message text.
     pub text: String,
 }
 
-/// One dialogue.
+/// A recorded conversation between a customer and an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Dialogue {
-    /// Its name in the file.
+    /// The dialogue's identifier in the input file.
     pub id: String,
     /// The customer's language tag.
     pub language: String,
-    /// Topics, which choose the queue.
+    /// The topics, which determine the queue.
     #[serde(default)]
     pub topics: Vec<String>,
-    /// What is said, in order.
+    /// The messages, in order.
     pub turns: Vec<Turn>,
 }
 
-/// Why no dialogues were read.
+/// An error reading dialogue files.
 #[derive(Debug, thiserror::Error)]
 pub enum Unread {
-    /// A file cannot be read.
+    /// A file could not be read.
     #[error("cannot read {}", file.display())]
     File {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// A line is no dialogue.
+    /// A line is not a valid dialogue.
     #[error("{}:{line}: {why:#}", file.display())]
     Line {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// Why.
+        /// The parse or validation error.
         why: anyhow::Error,
     },
-    /// There is none.
-    #[error("the files hold no dialogue")]
+    /// The files contain no dialogues.
+    #[error("the files contain no dialogues")]
     Empty,
 }
 
-/// Reads all dialogues of `files`, in order.
+/// Reads all dialogues from `files`, in order. Fails on the first invalid line, or if there are no
+/// dialogues.
 pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, Unread> {
     let mut dialogues = Vec::new();
     for file in files {
@@ -103,7 +105,7 @@ fn parse(line: &str) -> anyhow::Result<Dialogue> {
     }
     let dialogue: Dialogue = serde_json::from_str(line)?;
     if dialogue.turns.is_empty() {
-        bail!("dialogue {} has no turn", dialogue.id);
+        bail!("dialogue {} has no turns", dialogue.id);
     }
     if let Some(at) = dialogue.turns.iter().position(|turn| turn.text.is_empty()) {
         bail!("dialogue {}: turn {} has no text", dialogue.id, at + 1);
@@ -112,7 +114,7 @@ fn parse(line: &str) -> anyhow::Result<Dialogue> {
 }
 
 impl Dialogue {
-    /// The text to open with: none when the agent speaks first.
+    /// Returns the customer's opening message, or an empty string if the agent speaks first.
     pub fn opening(&self) -> &str {
         match self.turns.first() {
             Some(turn) if turn.from == Side::Customer => &turn.text,
@@ -129,14 +131,14 @@ mod tests {
         "turns":[{"from":"agent","text":"Hi!"},{"from":"customer","text":"Hello"}]}"#;
 
     #[test]
-    fn a_dialogue_that_the_agent_begins_opens_without_text() {
+    fn opening_is_empty_when_agent_speaks_first() {
         let dialogue = parse(LINE).unwrap();
         assert_eq!(dialogue.opening(), "");
         assert_eq!(dialogue.turns[1].from, Side::Customer);
     }
 
     #[test]
-    fn a_turn_without_text_is_named() {
+    fn reports_turn_without_text() {
         let bad = LINE.replace("Hello", "");
         let error = parse(&bad).unwrap_err().to_string();
         assert_eq!(error, "dialogue a: turn 2 has no text");

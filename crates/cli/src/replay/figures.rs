@@ -1,7 +1,7 @@
-//! Figures: what a replay counts and measures, and how it prints them.
-//! Promise: times are kept to three significant digits from 1 microsecond to 10 minutes; the JSON
-//! keys do not change.
-//! Not here: what is measured when (`play`), differences (`verify`).
+//! The counters and latency histograms of a replay, and its summary report.
+//!
+//! Latencies are recorded with three significant digits, from 1 microsecond to 10 minutes. The JSON
+//! keys are stable. `player` takes the measurements, and `verify` finds the mismatches.
 
 use std::time::Duration;
 
@@ -9,44 +9,44 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// No call waits longer: patience ends before.
+/// The histogram's upper bound. Every call times out sooner.
 const LONGEST_US: u64 = 600_000_000;
 
-/// Times of one kind.
+/// A histogram of latencies.
 #[derive(Clone, Debug)]
 pub struct Times(Histogram<u64>);
 
 impl Default for Times {
     fn default() -> Self {
         let kept = Histogram::new_with_bounds(1, LONGEST_US, 3);
-        Self(kept.expect("the bounds are constants that fit each other"))
+        Self(kept.expect("the constant histogram bounds are valid"))
     }
 }
 
-/// Percentiles of one kind of times, in milliseconds.
+/// Latency percentiles, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spread {
-    /// Half of them are at most this.
+    /// The median.
     pub p50: f64,
-    /// 99 of 100 are at most this.
+    /// The 99th percentile.
     pub p99: f64,
-    /// None is above this.
+    /// The maximum.
     pub max: f64,
 }
 
 impl Times {
-    /// Adds one.
+    /// Records one latency.
     pub fn add(&mut self, time: Duration) {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.0.saturating_record(us.max(1));
     }
 
-    /// How many there are.
+    /// Returns the number of recorded latencies.
     pub fn count(&self) -> u64 {
         self.0.len()
     }
 
-    /// The percentiles; zeros without any.
+    /// Returns the percentiles, which are all zero if the histogram is empty.
     pub fn spread(&self) -> Spread {
         let ms = |us: u64| (us as f64) / 1_000.0;
         Spread {
@@ -57,41 +57,41 @@ impl Times {
     }
 }
 
-/// What a replay measures while it plays.
+/// The measurements collected while a replay runs.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub messages: u64,
-    /// Open to accept.
+    /// Time from opening a conversation until an agent accepts it.
     pub wait: Times,
-    /// Call to acknowledgement, of every message.
+    /// Latency from send to acknowledgment, for every message.
     pub ack: Times,
-    /// Call to receipt at the other side's client. The opening message is received with the accept
-    /// and counts as a wait.
+    /// Latency from send to delivery at the other party's client. The opening message is excluded,
+    /// because it arrives with the accept and counts toward `wait`.
     pub delivery: Times,
 }
 
-/// The end of a replay.
+/// The final report of a replay.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Summary {
-    /// Dialogues that were played.
+    /// Number of dialogues played.
     pub conversations: u64,
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub messages: u64,
-    /// Differences between what was said and what was read back.
+    /// Number of differences between the messages sent and the transcripts read back.
     pub mismatches: u64,
-    /// Open to accept.
+    /// Time from opening a conversation until an agent accepts it.
     pub wait_ms: Spread,
-    /// Call to acknowledgement.
+    /// Latency from send to acknowledgment.
     pub ack_ms: Spread,
-    /// Call to receipt at the other client.
+    /// Latency from send to delivery at the other party's client.
     pub delivery_ms: Spread,
-    /// Acknowledged messages in a second of playing.
+    /// Acknowledged messages per second.
     pub messages_per_s: f64,
 }
 
 impl Summary {
-    /// Of a replay that played `conversations` dialogues in `took`.
+    /// Summarizes a replay that played `conversations` dialogues in the time `took`.
     pub fn new(conversations: u64, figures: &Figures, took: Duration, mismatches: u64) -> Self {
         let seconds = took.as_secs_f64().max(1e-6);
         Self {
@@ -105,12 +105,12 @@ impl Summary {
         }
     }
 
-    /// As JSON.
+    /// Returns the summary as JSON.
     pub fn json(&self) -> Value {
         json!(self)
     }
 
-    /// As lines for people.
+    /// Formats the summary as lines of text.
     pub fn lines(&self) -> Vec<String> {
         let spread = |name: &str, it: &Spread| {
             format!(
@@ -119,7 +119,7 @@ impl Summary {
             )
         };
         let verdict = match self.mismatches {
-            0 => "every transcript read back exactly as it was said".to_owned(),
+            0 => "all transcripts match the messages sent".to_owned(),
             1 => "1 mismatch".to_owned(),
             many => format!("{many} mismatches"),
         };
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_json_keys_are_those_that_scripts_rely_on() {
+    fn summary_json_keys_are_stable() {
         let mut figures = Figures {
             messages: 30,
             ..Default::default()

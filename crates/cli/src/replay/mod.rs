@@ -1,8 +1,12 @@
-//! Replay: plays recorded dialogues through the public API and reads every transcript back.
-//! Promise: customers' clients are at the first node, agents' at the second, transcripts are read at
-//! the third; the machine alone chooses the agent; author, text and order are compared exactly; a node
-//! that is killed delays the replay and does not end it.
-//! Not here: one dialogue (`play`), the agents (`desks`), comparing (`verify`), figures (`figures`).
+//! `antiphon replay`: plays recorded dialogues through the public API and verifies every
+//! transcript.
+//!
+//! Customers connect to the first node and agents to the second, and transcripts are read from the
+//! third. The ACD alone chooses the agent. Author, text and order are compared exactly. Killing a
+//! node delays the replay but does not end it.
+//!
+//! `player` plays one dialogue, `agents` simulates the agents, `verify` compares transcripts and
+//! `stats` collects the measurements.
 
 mod accounts;
 mod ask;
@@ -38,14 +42,16 @@ use crate::failure::{Exit, Failure};
 use crate::reach::Reach;
 use crate::terminal::Terminal;
 
-/// Differences that are printed; all are counted.
+/// Maximum number of mismatches to print. All of them are counted.
 const DIFFERENCES_SHOWN: usize = 20;
-/// Open conversations among which one of somebody else is looked for.
+/// Number of open conversations to check for customers that are not part of a replay.
 const LOOKED_AT: u32 = 100;
-/// Transcripts that are read at once.
+/// Number of transcripts read concurrently.
 const READS_AT_ONCE: usize = 16;
-/// Plays the dialogues of the files; exit code 1 on any mismatch. One replay at a time on a cluster:
-/// what another one left behind is closed.
+/// Plays the dialogues in the given files. Exits with status 1 on any mismatch.
+///
+/// Run only one replay at a time on a cluster, because a replay closes the conversations of other
+/// replays.
 pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, Failure> {
     let output = args.reach.output;
     let dialogues = dialogue::read(&args.files)?;
@@ -87,7 +93,8 @@ async fn replay(
     Ok(summary)
 }
 
-/// Asks where customers are on the floor: whoever is not of the replay would be declined.
+/// Prompts for confirmation if real customers have open conversations, because the replay's agents
+/// would decline their offers.
 async fn ask(args: &ReplayArgs, terminal: Terminal) -> Result<(), Failure> {
     let reach = Reach::of(&args.reach)?;
     let open = api::ListConversationsRequest {
@@ -95,13 +102,14 @@ async fn ask(args: &ReplayArgs, terminal: Terminal) -> Result<(), Failure> {
         ..Default::default()
     };
     let open = reach.client.supervisor().list_conversations(open).await?;
-    // What another replay left behind is closed.
+    // Conversations left over from another replay need no confirmation. They will be closed.
     let is_replayed =
         |one: &api::ConversationSummary| one.customer.starts_with(desks::CUSTOMER_PREFIX);
     if open.conversations.iter().all(is_replayed) {
         return Ok(());
     }
-    let question = "Customers are on this floor, and its agents will decline whoever is not of the replay. Go on?";
+    let question = "This cluster has open customer conversations. The replay signs in as its agents and \
+     declines all offers that are not part of the replay. Continue?";
     terminal.ask(question, args.yes)
 }
 
@@ -119,11 +127,11 @@ async fn set_up(
     let queues = Queues::of_plan(&plan.toml)?;
     let agents = queues.crew(all.agents, args.agents);
     if agents.is_empty() {
-        anyhow::bail!("the floor plan has no agents: nobody could answer");
+        anyhow::bail!("the routing configuration has no agents; add one to replay dialogues");
     }
     for queue in queues.unserved(&agents) {
         eprintln!(
-            "nobody of these {} agents can serve the queue {queue}",
+            "none of the {} selected agents can serve queue {queue}",
             agents.len()
         );
     }
@@ -161,13 +169,14 @@ async fn perform(
             (number, played)
         }
     });
-    // `map` is lazy: a play is spawned when there is room for it.
+    // `map` is lazy, so a task is spawned only when the concurrency limit allows it.
     let plays = futures::stream::iter(plays).buffer_unordered(concurrency);
     let by_number: BTreeMap<usize, Played> = plays.collect().await;
     by_number.into_values().collect()
 }
 
-/// Reads every transcript at the third node; the number of differences.
+/// Reads every transcript from the third node, prints the first mismatches and returns their total
+/// number.
 async fn compare(stage: &Stage, dialogues: &[Arc<Dialogue>], played: &[Played]) -> u64 {
     let checks = dialogues
         .iter()
@@ -208,9 +217,9 @@ impl From<Unread> for Failure {
             Unread::File { file, source } => Self::unreadable(&file, &source),
             Unread::Line { file, line, .. } => Self::plain(sentence)
                 .with_reason("DIALOGUE_INVALID")
-                .with_next(format!("correct line {line} of {}", file.display())),
+                .with_next(format!("fix line {line} of {}", file.display())),
             Unread::Empty => Self::usage(sentence).with_reason("NO_DIALOGUE").with_next(
-                "a file with one JSON object a line, as the manual's chapter on replay shows",
+                "a file with one JSON object per line; see the replay chapter of the manual",
             ),
         }
     }
@@ -218,7 +227,7 @@ impl From<Unread> for Failure {
 
 fn rating(played: &Played, read: &api::ConversationSummary) -> Option<String> {
     let lost = played.score != 0 && read.score != played.score;
-    lost.then(|| format!("it was rated {}, and reads {}", played.score, read.score))
+    lost.then(|| format!("rating: sent {}, but read back {}", played.score, read.score))
 }
 
 fn bar(dialogues: &[Arc<Dialogue>], terminal: Terminal) -> anyhow::Result<ProgressBar> {

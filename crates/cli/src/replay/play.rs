@@ -1,7 +1,10 @@
-//! Plays: one dialogue from open to rating, both sides of it.
-//! Promise: each turn waits until the other side's client has received the one before; a play ends
-//! after minutes without progress, with what it waited for.
-//! Not here: the agents' clients (`desks`), the calls and their repetition (`ask`), comparing (`verify`).
+//! Plays both sides of one dialogue, from opening the conversation to rating it.
+//!
+//! Each turn waits until the other party's client has received the previous one. After five minutes
+//! without progress, the dialogue fails with an error that names what it was waiting for.
+//!
+//! `agents` runs the agent sessions, `calls` makes and retries the API calls, and `verify` compares
+//! the transcripts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,40 +20,41 @@ use super::stage::{Stage, pause_before};
 use super::switchboard::{News, Seen};
 use super::verify::Said;
 
-/// Three nodes restarted one after the other, twice over.
+/// How long a dialogue may go without progress. This is enough for two rolling restarts of three
+/// nodes.
 pub const PATIENCE: Duration = Duration::from_secs(300);
-/// Between attempts that a budget of the SDK has ended.
+/// Delay before retrying a call for which the SDK has exhausted its own retry budget.
 pub const PAUSE: Duration = Duration::from_millis(500);
 
-/// How a play ended.
+/// The outcome of playing one dialogue.
 #[derive(Debug, Default)]
 pub struct Played {
-    /// The conversation, once it was open.
+    /// The ID of the conversation, or empty if it was never opened.
     pub conversation_id: String,
-    /// What was said and acknowledged, in order.
+    /// The acknowledged messages, in order.
     pub said: Vec<Said>,
-    /// The rating, once it was acknowledged; 0 before.
+    /// The rating that the server acknowledged, or 0 if there is none.
     pub score: u32,
-    /// Why it did not come to its end.
+    /// The error that stopped the dialogue early, if any.
     pub failure: Option<String>,
 }
 
-/// The agent who holds the conversation.
+/// The agent assigned to the conversation, with the owner epoch of the assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
     pub(super) seat: usize,
     pub(super) epoch: u64,
 }
 
-/// What one side's client has received.
+/// Tracks the transcript items that one party's client has received.
 #[derive(Debug, Default)]
 struct Received {
     last: u64,
-    /// Since the present turn began.
+    /// The sequence numbers and arrival times of items received since the current turn began.
     arrivals: Vec<(u64, Instant)>,
 }
 
-/// One dialogue that is played.
+/// The state of one dialogue while it is played.
 pub struct Play {
     pub(super) stage: Arc<Stage>,
     dialogue: Arc<Dialogue>,
@@ -59,7 +63,7 @@ pub struct Play {
     pub(super) conversation_id: String,
     news: mailbox::Receiver<News>,
     pub(super) owner: Option<Owner>,
-    /// The owner's client has the transcript.
+    /// Whether the assignee's client has received the transcript.
     held: bool,
     accepted_at: Option<Instant>,
     by_customer: Received,
@@ -68,7 +72,8 @@ pub struct Play {
     played: Played,
 }
 
-/// Plays `dialogue` on `stage` as its `number`th.
+/// Plays `dialogue` to the end. `number` is its index in the replay, which determines the customer
+/// key and the rating.
 pub async fn play(stage: Arc<Stage>, dialogue: Arc<Dialogue>, number: usize) -> Played {
     let customer = stage.customer_key(number);
     let news = stage.switchboard.listen(&customer);
@@ -89,7 +94,8 @@ pub async fn play(stage: Arc<Stage>, dialogue: Arc<Dialogue>, number: usize) -> 
 }
 
 impl Play {
-    /// Opens, and notes the first message if the customer speaks first.
+    /// Opens the conversation, records the opening message if the customer speaks first, and waits
+    /// for an agent.
     async fn open(
         stage: Arc<Stage>,
         dialogue: Arc<Dialogue>,
@@ -139,7 +145,8 @@ impl Play {
         Ok(play)
     }
 
-    /// A wait that does not end is told by the first turn, which waits for the same.
+    /// Waits for an agent and records the wait time. A timeout is ignored here, because the first
+    /// turn waits for the same condition and reports it.
     async fn wait_for_agent(&mut self, began: Instant) {
         let said = self.played.said.last().map_or(0, |said| said.sequence);
         let waited = self.until("an agent", |play| play.agent_has(said)).await;
@@ -166,7 +173,7 @@ impl Play {
         Ok(())
     }
 
-    /// Says one turn and waits until the other side has it.
+    /// Sends one turn and waits until the other party has received it.
     async fn turn(&mut self, turn: &Turn) -> anyhow::Result<()> {
         let began = Instant::now();
         let spoken = match turn.from {
@@ -178,12 +185,12 @@ impl Play {
         let received = match turn.from {
             Side::Customer => {
                 let has = |play: &Self| play.agent_has(sequence);
-                self.until("the agent's receipt", has).await?;
+                self.until("delivery to the agent", has).await?;
                 &self.by_agent
             }
             Side::Agent => {
                 let has = |play: &Self| play.by_customer.last >= sequence;
-                self.until("the customer's receipt", has).await?;
+                self.until("delivery to the customer", has).await?;
                 &self.by_customer
             }
         };
@@ -214,23 +221,24 @@ impl Play {
         self.owner.is_some() && self.held && self.by_agent.last >= sequence
     }
 
-    /// The agent who holds the conversation and has all of it that was said.
+    /// Waits until an assigned agent has received every message so far, and returns that agent.
     pub(super) async fn owner(&mut self) -> anyhow::Result<Owner> {
         let said = self.played.said.last().map_or(0, |said| said.sequence);
-        self.until("an owner", |play| play.agent_has(said)).await?;
+        self.until("an assigned agent", |play| play.agent_has(said)).await?;
         self.owner
-            .ok_or_else(|| anyhow::anyhow!("the owner left between two steps"))
+            .ok_or_else(|| anyhow::anyhow!("the conversation lost its assigned agent unexpectedly"))
     }
 
-    /// Watches both clients until `reached`.
+    /// Processes events from both clients until `reached` returns true. Fails after
+    /// `PROGRESS_TIMEOUT` without progress.
     async fn until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         while !reached(self) {
             let by = self.progress_at + PATIENCE;
             match timeout_at(by, self.step()).await {
                 Ok(stepped) => stepped?,
                 Err(_) => anyhow::bail!(
-                    "no progress for {} s after turn {} while waiting for {what} \
-                     (owner {:?}, agent has {}, customer has {})",
+                    "no progress for {} s after turn {} while waiting for {what} (assignee {:?}, \
+                     agent received up to item {}, customer up to item {})",
                     PATIENCE.as_secs(),
                     self.played.said.len(),
                     self.owner,
@@ -242,7 +250,7 @@ impl Play {
         Ok(())
     }
 
-    /// Watches both clients while `work` goes on.
+    /// Awaits `work` while processing events from both clients.
     pub(super) async fn while_watching<T>(
         &mut self,
         work: impl Future<Output = T>,
@@ -257,22 +265,22 @@ impl Play {
         }
     }
 
-    /// After a failed attempt: waits a little, or fails when patience has ended.
+    /// Waits before a retry, or fails if there has been no progress for `PROGRESS_TIMEOUT`.
     pub(super) async fn patience(&mut self, what: &str, error: &CallError) -> anyhow::Result<()> {
         if self.progress_at.elapsed() >= PATIENCE {
             anyhow::bail!("{what}: no progress for {} s: {error}", PATIENCE.as_secs());
         }
-        tracing::debug!(conversation = self.conversation_id, what, %error, "asking again");
+        tracing::debug!(conversation = self.conversation_id, what, %error, "retrying call");
         self.while_watching(sleep(PAUSE)).await
     }
 
-    /// The next thing that either client sees.
+    /// Waits for the next event from either client and applies it.
     async fn step(&mut self) -> anyhow::Result<()> {
         tokio::select! {
             biased;
             news = self.news.recv() => match news {
                 Some(news) => self.on_news(news),
-                None => anyhow::bail!("the agents' clients have ended"),
+                None => anyhow::bail!("the agent sessions have ended"),
             },
             event = self.conversation.next() => self.on_event(event)?,
         }
@@ -291,7 +299,8 @@ impl Play {
                 epoch,
                 last_sequence,
             } => {
-                // An accept whose answer was lost shows in the next snapshot.
+                // If the response to an accept was lost, the next snapshot still shows the
+                // assignment.
                 self.accepted_at.get_or_insert(at);
                 self.take_over(Owner { seat, epoch });
                 if owns(self) {

@@ -1,7 +1,7 @@
-//! Stage: what all plays of one replay share.
-//! Promise: customers' clients are at the first node, agents' at the second, transcripts are read at
-//! the third; each falls back on the others when its own is gone.
-//! Not here: one dialogue (`play`).
+//! The clients and state that all dialogues of a replay share.
+//!
+//! Customers connect to the first node and agents to the second, and transcripts are read from the
+//! third. Each client fails over to the other nodes. `player` plays a single dialogue.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,35 +18,35 @@ use super::play::{PATIENCE, PAUSE};
 use super::switchboard::Switchboard;
 use crate::args::Speed;
 
-/// A person types about so many characters in a second.
+/// Simulated typing speed, in characters per second.
 const TYPED_PER_S: f64 = 5.0;
-/// The longest pause before a turn at speed 1.
+/// The longest pause before a turn, at speed 1.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The pause before `text` is said.
+/// Returns the simulated time needed to type `text` at the given replay speed.
 pub fn pause_before(text: &str, speed: Speed) -> Duration {
     let Speed::Times(times) = speed else {
         return Duration::ZERO;
     };
     let typed = Duration::from_secs_f64((text.chars().count() as f64) / TYPED_PER_S);
-    // A speed next to zero would divide to more than a duration holds.
+    // Dividing by a speed close to zero would overflow `Duration`.
     Duration::try_from_secs_f64(typed.min(PAUSE_MAX).as_secs_f64() / times).unwrap_or(PAUSE_MAX)
 }
 
-/// The three clients of a replay.
+/// The three clients of a replay, each of which prefers a different node.
 #[derive(Clone)]
 pub struct Clients {
-    /// Customers.
+    /// The client used by customers.
     pub customers: Client,
-    /// Agents.
+    /// The client used by agents.
     pub agents: Client,
-    /// Reads transcripts.
+    /// The client that reads transcripts back.
     pub reader: Client,
 }
 
 impl Clients {
-    /// At three nodes of the cluster behind `given`, which are the first three if there are as many,
-    /// else those that the first answer names.
+    /// Connects to the first three addresses in `given`. If there are fewer, discovers more nodes
+    /// from the cluster status.
     pub async fn connect(given: &[String]) -> anyhow::Result<Self> {
         let first = client_at(given, 0)?;
         let mut addresses = given.to_vec();
@@ -70,7 +70,7 @@ impl Clients {
     }
 }
 
-/// A client that prefers the address at `at` and falls back on the others.
+/// Creates a client that prefers the address at index `at` and fails over to the others.
 fn client_at(addresses: &[String], at: usize) -> Result<Client, CallError> {
     let mut order = addresses.to_vec();
     if !order.is_empty() {
@@ -78,49 +78,51 @@ fn client_at(addresses: &[String], at: usize) -> Result<Client, CallError> {
         order.rotate_left(at % len);
     }
     let options = Options {
-        // A node that is restarted is back within seconds; a figure above this is a failure anyway.
+        // A restarted node returns within seconds, so a longer call would count as a failure
+        // anyway.
         call_budget: RETRY_FOR_MAX,
         ..Options::default()
     };
     Client::connect(order, options)
 }
 
-/// What all plays share.
+/// The state shared by all dialogues of a replay.
 pub struct Stage {
-    /// Customers' clients.
+    /// The client used by customers.
     pub customers: Client,
-    /// Agents' clients.
+    /// The client used by agents.
     pub agents: Client,
-    /// Reads transcripts.
+    /// The client that reads transcripts back.
     pub reader: Client,
-    /// Where customers write in.
+    /// The channel accounts that customers use.
     pub accounts: Accounts,
-    /// The agents.
+    /// The simulated agents.
     pub desks: Desks,
-    /// Who hears of what.
+    /// Routes agent events to the dialogues that they concern.
     pub switchboard: Arc<Switchboard>,
-    /// How fast turns follow each other.
+    /// The playback speed.
     pub speed: Speed,
-    /// Tells this replay's customers from those of another.
+    /// A run ID that distinguishes this replay's customers from those of other replays.
     pub run: String,
-    /// Messages on the progress bar.
+    /// The progress bar, which counts acknowledged messages.
     pub messages_done: ProgressBar,
-    /// What is measured.
+    /// The measurements collected so far.
     pub figures: Mutex<Figures>,
 }
 
 impl Stage {
-    /// The key of the customer of the `number`th dialogue.
+    /// Returns the customer key for the dialogue with index `number`.
     pub fn customer_key(&self, number: usize) -> String {
         format!("{CUSTOMER_PREFIX}{}-{number}", self.run)
     }
 
-    /// Adds to the figures.
+    /// Updates the measurements under their lock.
     pub fn measure(&self, add: impl FnOnce(&mut Figures)) {
         add(&mut self.figures.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Opens, as long as patience lasts. A full line is waited for: others leave it.
+    /// Opens a conversation, retrying for up to `PROGRESS_TIMEOUT`. A full queue is also retried,
+    /// because it drains over time.
     pub async fn open(&self, request: api::OpenRequest) -> anyhow::Result<api::OpenResponse> {
         let began = Instant::now();
         loop {
@@ -130,13 +132,13 @@ impl Stage {
             };
             let passes = error.is_retryable() || error.reason == ErrorReason::QueueFull;
             if !passes || began.elapsed() >= PATIENCE {
-                anyhow::bail!("it was not opened: {error} ({})", error.reason_name());
+                anyhow::bail!("failed to open the conversation: {error} ({})", error.reason_name());
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// Reads a transcript at the third node, as long as patience lasts.
+    /// Reads a transcript from the third node, retrying for up to `PROGRESS_TIMEOUT`.
     pub async fn read_back(&self, conversation_id: &str) -> anyhow::Result<Transcript> {
         let began = Instant::now();
         loop {
@@ -146,7 +148,7 @@ impl Stage {
             };
             if !error.is_retryable() || began.elapsed() >= PATIENCE {
                 anyhow::bail!(
-                    "its transcript was not read: {error} ({})",
+                    "failed to read the transcript: {error} ({})",
                     error.reason_name()
                 );
             }
@@ -160,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn twice_the_speed_is_half_the_pause() {
+    fn pause_is_inversely_proportional_to_speed() {
         let text = "ten chars!";
         let pause = |speed| pause_before(text, speed);
         assert_eq!(pause(Speed::Times(1.0)), Duration::from_secs(2));

@@ -1,7 +1,8 @@
-//! Switchboard: brings what agents' clients see to the play that it belongs to.
-//! Promise: a play hears of its own conversation alone, in the order in which one agent's client saw
-//! it; a play that has ended is forgotten.
-//! Not here: the agents' clients (`desks`), what a play does with the news (`play`).
+//! Routes events from the agent sessions to the dialogue that they concern.
+//!
+//! A dialogue receives only the events of its own conversation, and one agent's events arrive in
+//! order. Events for a finished dialogue are dropped. `agents` produces the events, and `player`
+//! consumes them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,73 +10,76 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use runtime::mailbox;
 use tokio::time::Instant;
 
-/// A play reads its news while it waits for anything; a conversation of 2,000 items fits.
+/// Capacity of a dialogue's event channel. A dialogue drains the channel whenever it waits, and a
+/// full conversation of 2,000 items fits.
 const NEWS_BOUND: usize = 2_048;
 
-/// What an agent's client saw of one conversation.
+/// An event that an agent's session observed for one conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
-    /// The seat, by its index.
+    /// The index of the agent.
     pub seat: usize,
-    /// When it saw it.
+    /// When the session observed the event.
     pub at: Instant,
-    /// What it saw.
+    /// The kind of event and its data.
     pub what: Seen,
 }
 
-/// What can be seen.
+/// The kinds of agent events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// The accept was acknowledged; the agent speaks in `epoch`.
+    /// The server acknowledged the agent's accept.
     Accepted {
-        /// The epoch in which the agent speaks.
+        /// The owner epoch to use for the agent's actions.
         epoch: u64,
     },
-    /// The agent holds the conversation and has its transcript up to `last_sequence`.
+    /// The conversation is assigned to the agent, and the session has its transcript up to
+    /// `last_sequence`.
     Held {
-        /// The epoch in which the agent speaks.
+        /// The owner epoch to use for the agent's actions.
         epoch: u64,
-        /// The last item that it has.
+        /// The sequence number of the last item that the session has.
         last_sequence: u64,
     },
-    /// A new item.
+    /// The session received a new transcript item.
     Item {
-        /// Its place.
+        /// The item's sequence number.
         sequence: u64,
     },
-    /// The agent no longer holds it.
+    /// The conversation is no longer assigned to the agent.
     Gone,
 }
 
-/// Plays by their customers' keys.
+/// The event channels of the running dialogues, by customer key.
 #[derive(Default)]
 pub struct Switchboard {
     lines: Mutex<BTreeMap<String, mailbox::Sender<News>>>,
 }
 
 impl Switchboard {
-    /// The news of the conversation that `customer` is going to open.
+    /// Registers `customer` and returns the receiver for events of the conversation that it will
+    /// open.
     pub fn listen(&self, customer: &str) -> mailbox::Receiver<News> {
-        let (line, news) = mailbox::bounded("news of a play", NEWS_BOUND);
+        let (line, news) = mailbox::bounded("replay agent events", NEWS_BOUND);
         self.lines().insert(customer.to_owned(), line);
         news
     }
 
-    /// The play of `customer` has ended.
+    /// Unregisters `customer` after its dialogue has finished.
     pub fn forget(&self, customer: &str) {
         self.lines().remove(customer);
     }
 
-    /// Whether a play of `customer` listens.
+    /// Returns true if a dialogue is registered for `customer`.
     pub fn knows(&self, customer: &str) -> bool {
         self.lines().contains_key(customer)
     }
 
-    /// Hands news over; those of a play that has ended are dropped.
+    /// Sends an event to the customer's dialogue, or drops it if the dialogue has finished.
     pub async fn tell(&self, customer: &str, news: News) {
         let line = self.lines().get(customer).cloned();
         if let Some(line) = line {
-            // Closed: the play ended between the two steps.
+            // The send fails only if the dialogue finished after the lookup.
             line.send(news).await.ok();
         }
     }

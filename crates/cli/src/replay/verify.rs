@@ -1,31 +1,33 @@
-//! Verify: what was said against what the transcript says.
-//! Promise: author, text and order are compared exactly; each acknowledged message is at the place
-//! that its acknowledgement named; each difference is one sentence.
-//! Not here: reading the transcript (`mod.rs`).
+//! Compares the messages that a replay sent with the transcript that it read back.
+//!
+//! Author, text and order must match exactly, and each message must have the sequence number from
+//! its acknowledgment. Each mismatch is reported as one line. The parent module reads the
+//! transcripts.
 
 use client::api::{self, author, item};
 
 use super::dialogue::Side;
 
-/// One message that was said and acknowledged.
+/// A message that was sent and acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
-    /// Which side.
+    /// Whether the customer or the agent sent the message.
     pub from: Side,
-    /// The customer's key or the agent's name.
+    /// The sender: a customer key or an agent name.
     pub name: String,
-    /// What was said.
+    /// The message text.
     pub text: String,
-    /// The id that it carried.
+    /// The request ID that the message was sent with.
     pub request_id: String,
-    /// Where the acknowledgement placed it.
+    /// The sequence number from the acknowledgment.
     pub sequence: u64,
 }
 
-/// A text in a difference is cut after so many characters.
+/// Maximum characters of message text to show in a mismatch.
 const SHOWN_CHARS: usize = 60;
 
-/// Every difference between `said` and `items`.
+/// Returns a description of every difference between the `sent` messages and the transcript
+/// `items`.
 pub fn differences(said: &[Said], items: &[api::Item]) -> Vec<String> {
     let mut found = Vec::new();
     let messages: Vec<(u64, &api::Message)> = items.iter().filter_map(message_of).collect();
@@ -34,12 +36,12 @@ pub fn differences(said: &[Said], items: &[api::Item]) -> Vec<String> {
         compare(turn, said, message, &mut found);
         if said.sequence != *sequence {
             found.push(format!(
-                "turn {turn} was acknowledged as item {}, and is item {sequence}",
+                "turn {turn}: acknowledged as item {}, but stored as item {sequence}",
                 said.sequence
             ));
         }
         if said.request_id != message.request_id {
-            found.push(format!("turn {turn} stands under another request id"));
+            found.push(format!("turn {turn}: stored under a different request ID"));
         }
     }
     for missing in said.iter().skip(messages.len()) {
@@ -47,7 +49,7 @@ pub fn differences(said: &[Said], items: &[api::Item]) -> Vec<String> {
     }
     for (sequence, more) in messages.iter().skip(said.len()) {
         found.push(format!(
-            "item {sequence} is one too many: \"{}\"",
+            "unexpected item {sequence}: \"{}\"",
             cut(&more.text)
         ));
     }
@@ -69,7 +71,7 @@ fn compare(turn: usize, said: &Said, message: &api::Message, found: &mut Vec<Str
     };
     if author.kind() != kind || author.name != said.name {
         found.push(format!(
-            "turn {turn} was said by {kind:?} {}, and is of {:?} {}",
+            "turn {turn}: sent by {kind:?} {}, but attributed to {:?} {}",
             said.name,
             author.kind(),
             author.name
@@ -77,7 +79,7 @@ fn compare(turn: usize, said: &Said, message: &api::Message, found: &mut Vec<Str
     }
     if message.text != said.text {
         found.push(format!(
-            "turn {turn} was \"{}\", and is \"{}\"",
+            "turn {turn}: sent \"{}\", but read back \"{}\"",
             cut(&said.text),
             cut(&message.text)
         ));
@@ -134,36 +136,36 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_and_read_back_has_no_difference() {
+    fn matching_transcript_has_no_differences() {
         let items: Vec<api::Item> = two().iter().map(item_of).collect();
         assert_eq!(differences(&two(), &items), Vec::<String>::new());
     }
 
     #[test]
-    fn a_missing_and_a_doubled_message_are_found() {
+    fn detects_missing_and_duplicate_messages() {
         let one = [item_of(&two()[0])];
         assert_eq!(differences(&two(), &one), ["missing: \"two\""]);
         let mut items: Vec<api::Item> = two().iter().map(item_of).collect();
         items.push(item_of(&said(Side::Agent, "bob", "two", 5)));
         assert_eq!(
             differences(&two(), &items),
-            ["item 5 is one too many: \"two\""]
+            ["unexpected item 5: \"two\""]
         );
     }
 
     #[test]
-    fn another_author_text_place_and_order_are_found() {
+    fn detects_changed_text_author_and_sequence() {
         let mut other = two();
         other[0].text = "three".to_owned();
         other[1].name = "eve".to_owned();
         other[1].sequence = 5;
         let items: Vec<api::Item> = other.iter().map(item_of).collect();
         let found = differences(&two(), &items);
-        assert_eq!(found[0], "turn 1 was \"one\", and is \"three\"");
+        assert_eq!(found[0], "turn 1: sent \"one\", but read back \"three\"");
         assert_eq!(
             found[1],
-            "turn 2 was said by Agent bob, and is of Agent eve"
+            "turn 2: sent by Agent bob, but attributed to Agent eve"
         );
-        assert_eq!(found[2], "turn 2 was acknowledged as item 4, and is item 5");
+        assert_eq!(found[2], "turn 2: acknowledged as item 4, but stored as item 5");
     }
 }

@@ -1,7 +1,8 @@
-//! The file of a support bundle: a tar.gz with a list of sums.
-//! Promise: `sha256sum -c SHA256SUMS` inside it holds; what a node calls its files cannot lead out of the
-//! bundle's folder; readable by its owner alone.
-//! Not here: what is in it (`report`).
+//! Writes a support bundle as a `.tar.gz` file with checksums.
+//!
+//! The extracted files pass `sha256sum -c SHA256SUMS`. File names from nodes are sanitized to
+//! prevent path traversal, and only the owner can read the bundle. The parent module collects the
+//! contents.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -14,43 +15,43 @@ use sha2::{Digest as _, Sha256};
 
 use crate::failure::{Exit, Failure};
 
-/// The folder that everything lies in.
-const FOLDER: &str = "antiphon-report";
-/// The list of sums.
+/// The top-level directory inside the archive.
+const FOLDER: &str = "antiphon-support";
+/// The name of the checksum file.
 const SUMS: &str = "SHA256SUMS";
-/// Names agents and addresses: for its owner alone.
+/// Owner-only permissions, because the bundle contains agent names and addresses.
 const MODE: u32 = 0o600;
 
-/// Files with their contents, in order.
+/// The files of a support bundle, in insertion order.
 #[derive(Default)]
 pub struct Bundle {
     files: Vec<(String, Vec<u8>)>,
 }
 
 impl Bundle {
-    /// Adds a file of the cluster.
+    /// Adds a cluster-level file.
     pub fn add(&mut self, name: &str, content: Vec<u8>) {
         self.files.push((name.to_owned(), content));
     }
 
-    /// Adds a file of the cluster, JSON.
+    /// Adds a cluster-level JSON file.
     pub fn add_json(&mut self, name: &str, content: &serde_json::Value) {
         self.add(name, format!("{content:#}\n").into_bytes());
     }
 
-    /// Adds a file of a node; a name that leads elsewhere is made harmless.
+    /// Adds a file from a node under `nodes/NODE/`, sanitizing both names.
     pub fn add_of_node(&mut self, node: &str, name: &str, content: Vec<u8>) {
         let name = format!("nodes/{}/{}", harmless(node), harmless(name));
         self.add(&name, content);
     }
 
-    /// The names, in order.
+    /// Returns the file names in order.
     #[cfg(test)]
     pub fn names(&self) -> Vec<&str> {
         self.files.iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// A line for each file, as `sha256sum` writes them.
+    /// Returns one checksum line per file, in `sha256sum` format.
     fn sums(&self) -> String {
         let line = |(name, content): &(String, Vec<u8>)| format!("{}  {name}\n", sum(content));
         self.files.iter().map(line).collect()
@@ -74,17 +75,19 @@ fn sum(content: &[u8]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The sum of a file that was written.
+/// Returns the hex-encoded SHA-256 checksum of a file.
 pub fn sum_of(file: &Path) -> std::io::Result<String> {
     let mut content = Vec::new();
     File::open(file)?.read_to_end(&mut content)?;
     Ok(sum(&content))
 }
 
-/// Writes the bundle to a file that does not exist yet; how many files are in it. It has its name only when it
-/// is whole and on the disk: half a bundle would pass for a whole one.
+/// Writes the bundle to a new file and returns the number of files in it.
+///
+/// The file only appears at `path` once it is complete and synced, so a partial bundle cannot be
+/// mistaken for a complete one.
 pub fn write(path: &Path, bundle: &Bundle) -> Result<usize, Failure> {
-    // Told before the work: what is made next to it would be made for nothing.
+    // Fail early instead of writing a temporary file that cannot be used.
     if path.symlink_metadata().is_ok() {
         let exists = std::io::ErrorKind::AlreadyExists.into();
         return Err(unwritable(path, &exists));
@@ -107,7 +110,8 @@ fn write_in(folder: &Path, path: &Path, bundle: &Bundle) -> std::io::Result<()> 
         .create_new(true)
         .mode(MODE)
         .open(&unfinished)?;
-    // A second name is refused where the first one exists, unlike a move. The first one goes in any case.
+    // Unlike a rename, a hard link fails if the destination exists. The temporary file is removed
+    // either way.
     let packed = pack(file, bundle).and_then(|()| std::fs::hard_link(&unfinished, path));
     let removed = std::fs::remove_file(&unfinished);
     packed.and(removed)?;
@@ -133,10 +137,10 @@ fn pack(file: File, bundle: &Bundle) -> std::io::Result<()> {
 
 fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
     if error.kind() == std::io::ErrorKind::AlreadyExists {
-        return Failure::plain(format!("{} exists and is left as it is", path.display()))
+        return Failure::plain(format!("{} already exists and was not overwritten", path.display()))
             .with_reason("FILE_EXISTS")
             .with_exit(Exit::Refused)
-            .with_next("antiphon report save OTHER-FILE.tar.gz");
+            .with_next("antiphon support-bundle OTHER-FILE.tar.gz");
     }
     Failure::unwritable(path, error)
 }
@@ -155,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_back_and_its_sums_hold() {
+    fn bundle_round_trips_with_valid_checksums() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar.gz");
         assert_eq!(write(&path, &bundle()).unwrap(), 3);
@@ -172,19 +176,19 @@ mod tests {
         assert_eq!(
             names,
             [
-                "antiphon-report/meta.json",
-                "antiphon-report/nodes/fra-n1/log.txt",
-                "antiphon-report/SHA256SUMS"
+                "antiphon-support/meta.json",
+                "antiphon-support/nodes/fra-n1/log.txt",
+                "antiphon-support/SHA256SUMS"
             ]
         );
-        // Of `{}` and a line's end, by sha256sum.
+        // The `sha256sum` output for `{}` followed by a newline.
         let first = "ca3d163bab055381827226140568f3bef7eaac187cebd76878e0b63e9e442356  meta.json\n";
         assert!(read[2].1.starts_with(first), "{}", read[2].1);
         assert_eq!(read[1].1, "a line\n");
     }
 
     #[test]
-    fn a_file_that_exists_is_left_as_it_is() {
+    fn existing_file_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar.gz");
         std::fs::write(&path, "mine").unwrap();
@@ -197,11 +201,11 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_that_cannot_be_finished_leaves_nothing_under_its_name_or_beside_it() {
+    fn failed_write_leaves_no_files() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar.gz");
         let mut bundle = bundle();
-        // No tar has room for such a name: the packing fails when a part of it is written.
+        // Tar rejects a name with a NUL byte, so packing fails partway through.
         bundle.add("a\0b", vec![b'x'; 100_000]);
         let failure = write(&path, &bundle).unwrap_err();
         assert_eq!(failure.exit, Exit::Error, "{failure:?}");
@@ -209,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_comes_meanwhile_is_left_as_it_is_and_a_whole_one_stands_alone() {
+    fn concurrently_created_file_is_kept_and_temp_file_removed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar.gz");
         write(&path, &bundle()).unwrap();
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_name_of_a_file_cannot_lead_out() {
+    fn node_file_names_cannot_escape_bundle() {
         let mut bundle = Bundle::default();
         bundle.add_of_node("..", "../../etc/passwd", Vec::new());
         bundle.add_of_node("a/b", "", Vec::new());

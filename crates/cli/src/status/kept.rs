@@ -1,13 +1,14 @@
-//! The parts of `antiphon status` about what nodes keep within bounds: archives and audit journals.
-//! Promise: size, age and bounds look the same for both, and bounds are shown before anything is kept.
-//! Not here: searching an archive (`archive`), reading a journal (`verify`).
+//! The archive and audit journal sections of `antiphon status`.
+//!
+//! Both show size, age and retention limits in the same format, even when they are empty. The
+//! `archive` module searches archives, and `verify` reads journals.
 
 use client::api;
 
 use crate::table::{columns, days_ago, grouped, indented, or_dash};
 use crate::terminal::Terminal;
 
-/// Size, oldest day and bounds, as the columns SIZE, OLDEST and KEEPS show them.
+/// Formats the SIZE, OLDEST and RETENTION columns.
 fn bounds(bytes: u64, oldest_day: u32, (days, gib): (u32, u32), now_ms: u64) -> [String; 3] {
     [
         format!("{} MiB", grouped(bytes >> 20)),
@@ -16,15 +17,15 @@ fn bounds(bytes: u64, oldest_day: u32, (days, gib): (u32, u32), now_ms: u64) -> 
     ]
 }
 
-/// The table of archives, with its heading; empty when no node tells of one.
+/// Renders the archive section, or an empty string if no node reports an archive.
 pub fn archives(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut table = columns(&[
         "NODE",
         "CONVERSATIONS>",
         "SIZE>",
         "OLDEST",
-        "KEEPS",
-        "WAITING>",
+        "RETENTION",
+        "BACKLOG>",
         "STATE",
     ]);
     let mut any = false;
@@ -34,9 +35,9 @@ pub fn archives(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         };
         any = true;
         let state = match (archive.complete, archive.indexing, archive.lost_count) {
-            (false, ..) => terminal.warn("! fetching"),
+            (false, ..) => terminal.warn("! repairing"),
             (true, true, _) => terminal.warn("! indexing"),
-            (true, false, 0) => terminal.good("o whole"),
+            (true, false, 0) => terminal.good("o complete"),
             (true, false, lost) => terminal.warn(&format!("! {} lost", grouped(lost))),
         };
         let keeps = (archive.keeps_days, archive.keeps_gib);
@@ -58,17 +59,17 @@ pub fn archives(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     }
 }
 
-/// The table of journals, with its heading; empty when no node tells of one.
+/// Renders the journal section, or an empty string if no node reports a journal.
 pub fn journals(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut table = columns(&[
         "NODE",
         "SEGMENTS>",
         "SIZE>",
         "OLDEST",
-        "KEEPS",
+        "RETENTION",
         "GROUP",
-        "FIRST>",
-        "LAST>",
+        "FIRST INDEX>",
+        "LAST INDEX>",
     ]);
     let kept = status
         .nodes
@@ -91,7 +92,7 @@ pub fn journals(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             ranges.push([or_dash(""), or_dash(""), or_dash("")]);
         }
         for (at, range) in ranges.into_iter().enumerate() {
-            // What is the node's stands once, before its first group.
+            // Print the node's own columns only on the row of its first group.
             let own = own.clone().map(|cell| match at {
                 0 => cell,
                 _ => String::new(),
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_is_shown_with_its_groups_and_an_empty_one_with_its_bounds() {
+    fn journal_shows_groups_and_retention_even_when_empty() {
         let text = journals(&status(20), Terminal::plain());
         let lines: Vec<Vec<&str>> = text
             .lines()
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_is_shown_with_its_bounds_and_what_waits_for_it() {
+    fn archive_shows_retention_and_backlog() {
         let of = |archive| {
             let mut status = status(0);
             status.nodes[0].archive = Some(archive);
@@ -177,7 +178,7 @@ mod tests {
         let text = of(archive.clone());
         let row = text.lines().nth(3).unwrap_or_default();
         let words: Vec<&str> = row.split_whitespace().collect();
-        let node = "sha-n1 12 345 80 MiB 1 day ago 90 d, 64 GiB 4 321 ! fetching";
+        let node = "sha-n1 12 345 80 MiB 1 day ago 90 d, 64 GiB 4 321 ! repairing";
         assert_eq!(words.join(" "), node);
         let lossy = of(api::ArchiveView {
             complete: true,

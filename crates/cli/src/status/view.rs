@@ -1,6 +1,7 @@
-//! The screen of `antiphon status`.
-//! Promise: state first; tables worst first; NEXT only when there is something to do.
-//! Not here: asking (`super`).
+//! Renders the output of `antiphon status`.
+//!
+//! Overall health comes first, and tables list the worst rows first. The NEXT STEPS section appears
+//! only if the cluster suggests an action.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +13,10 @@ use crate::queue;
 use crate::table::{clock, columns, counted, grouped, indented, or_dash, percent, span};
 use crate::terminal::Terminal;
 
-/// Ids are shown by their first characters.
+/// The number of leading characters of the cluster ID to show.
 const ID_CHARS: usize = 8;
 
-/// The whole screen.
+/// Renders the complete status output.
 pub fn screen(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut text = head(status, terminal);
     text.push_str(&sites(status, terminal));
@@ -36,7 +37,7 @@ pub fn screen(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     text.push_str(&kept::archives(status, terminal));
     text.push_str(&kept::journals(status, terminal));
     if !status.next.is_empty() {
-        text.push_str(&format!("\n{}\n", terminal.heading("NEXT")));
+        text.push_str(&format!("\n{}\n", terminal.heading("NEXT STEPS")));
         status
             .next
             .iter()
@@ -45,12 +46,12 @@ pub fn screen(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     text
 }
 
-/// Which cells the numbers of queues are of.
+/// Describes which cells the queue statistics cover.
 fn counted_in(floor: &api::FloorView) -> String {
     match (floor.cell.as_str(), &floor.missing_cells[..]) {
         ("", []) => "all cells".to_owned(),
-        ("", missing) => format!("without {}, which did not answer", missing.join(", ")),
-        (cell, _) => format!("cell {cell}, index {}", floor.applied_index),
+        ("", missing) => format!("excluding unreachable cells {}", missing.join(", ")),
+        (cell, _) => format!("cell {cell}, log index {}", floor.applied_index),
     }
 }
 
@@ -59,14 +60,14 @@ fn head(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let sites = counted(by_site(status).len() as u64, "site", "sites");
     let cluster = terminal.heading("CLUSTER");
     let first = format!(
-        "{cluster}  {}   id {id}   {sites}   profile {}   plan v{}   asked {}\n",
+        "{cluster}  {}   id {id}   {sites}   profile {}   routing v{}   reported by {}\n",
         or_dash(&status.cluster),
         or_dash(&status.profile),
         status.plan_version,
         or_dash(&status.answered_by)
     );
     let state = match status.health() {
-        Health::Ok => terminal.good("OK - everything works"),
+        Health::Ok => terminal.good("OK - healthy"),
         Health::Degraded => terminal.warn(&problem("DEGRADED", status)),
         Health::Down => terminal.bad(&problem("DOWN", status)),
         Health::Unspecified => terminal.warn(&problem("UNKNOWN", status)),
@@ -93,7 +94,7 @@ fn by_site(status: &api::GetStatusResponse) -> BTreeMap<&str, Vec<&api::NodeView
     sites
 }
 
-/// A row for each site, those that are not whole first.
+/// Renders one row per site. Sites with unreachable nodes come first.
 pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let floor = status.floor.clone().unwrap_or_default();
     let mut rows: Vec<(bool, [String; 11])> = Vec::new();
@@ -117,7 +118,7 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         let state = match (view.state(), up) {
             (api::SiteState::Isolated, _) => terminal.bad("x ISOLATED"),
             (_, 0) => terminal.bad("x DOWN"),
-            (api::SiteState::Down, _) => terminal.warn("! returning"),
+            (api::SiteState::Down, _) => terminal.warn("! recovering"),
             (api::SiteState::Draining, _) => terminal.warn("! draining"),
             (api::SiteState::Degraded, _) => terminal.warn("! degraded"),
             (_, up) if up < nodes.len() => terminal.warn("! degraded"),
@@ -143,14 +144,14 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         "SITE",
         "STATE",
         "NODES>",
-        "LEADS",
+        "LEADER OF",
         "CONVERSATIONS>",
         "WAITING>",
-        "LONGEST>",
-        "NEXT WAITS>",
-        "AGENTS ready/on>",
-        "BUSY>",
-        "IN TIME, 30 MIN>",
+        "LONGEST WAIT>",
+        "EWT>",
+        "READY/LOGGED IN>",
+        "OCCUPANCY>",
+        "SERVICE LEVEL (30 MIN)>",
     ]);
     rows.into_iter().for_each(|(_, row)| {
         table.add_row(row);
@@ -165,17 +166,17 @@ fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         "NODE",
         "STATE",
         "API",
-        "UP>",
+        "UPTIME>",
         "STREAMS>",
         "MEMORY>",
-        "ROUND TRIP>",
-        "CLOCK>",
+        "RTT>",
+        "CLOCK OFFSET>",
         "VERSION",
     ]);
     for node in nodes {
         let known = |text: String| if node.reachable { text } else { "-".to_owned() };
         let state = match (node.reachable, node.problems.first()) {
-            (false, _) => terminal.bad("x no answer"),
+            (false, _) => terminal.bad("x unreachable"),
             (true, Some(problem)) => terminal.warn(&format!("! {problem}")),
             (true, None) => terminal.good("o up"),
         };
@@ -208,8 +209,8 @@ fn groups(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         "APPLIED>",
         "SNAPSHOT>",
         "CHECKPOINT>",
-        "TRAIL",
-        "SURVIVES",
+        "LAG",
+        "FAULT TOLERANCE",
     ]);
     for group in &status.groups {
         let leader = match group.leader.as_str() {
@@ -236,14 +237,14 @@ fn groups(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         };
         let when = date::shown(gone.wall_ms);
         text.push_str(&format!(
-            "  {} was given up{by} on {when}: what was said in it is lost\n",
+            "  {} was abandoned{by} on {when}; its conversations are lost\n",
             gone.cell
         ));
     }
     text
 }
 
-/// How far each member but the leader is behind.
+/// Formats each follower's replication lag in log entries.
 fn trail(group: &api::GroupView) -> String {
     let others = group
         .members
@@ -252,7 +253,7 @@ fn trail(group: &api::GroupView) -> String {
     let words: Vec<String> = others
         .map(|member| {
             let behind = match (member.reachable, member.trails) {
-                (false, _) => "no answer".to_owned(),
+                (false, _) => "unreachable".to_owned(),
                 (true, Some(entries)) => grouped(entries),
                 (true, None) => "?".to_owned(),
             };
@@ -326,11 +327,11 @@ mod tests {
     }
 
     #[test]
-    fn the_state_comes_first_and_the_worst_site_heads_its_table() {
+    fn shows_health_first_and_worst_site_first() {
         let text = screen(&degraded(), Terminal::plain());
         let lines: Vec<&str> = text.lines().collect();
         assert!(
-            lines[0].starts_with("CLUSTER  acme   id 7f3a91d0   2 sites   profile lan   plan v18")
+            lines[0].starts_with("CLUSTER  acme   id 7f3a91d0   2 sites   profile lan   routing v18")
         );
         assert_eq!(lines[1], "STATE    DEGRADED - site fra is not reachable");
         let sites: Vec<&&str> = lines
@@ -342,18 +343,18 @@ mod tests {
         assert!(sites[0].contains("fra") && sites[0].contains("x DOWN"));
         assert!(sites[1].contains("sha") && sites[1].contains("main"));
         assert!(text.contains("1 204 331"));
-        assert!(text.contains("fra-n1 no answer"));
-        assert!(text.ends_with("NEXT\n  antiphon status --watch\n"));
+        assert!(text.contains("fra-n1 unreachable"));
+        assert!(text.ends_with("NEXT STEPS\n  antiphon status --watch\n"));
     }
 
     #[test]
-    fn a_healthy_cluster_has_nothing_next() {
+    fn healthy_cluster_has_no_next_steps() {
         let status = api::GetStatusResponse {
             health: Health::Ok.into(),
             ..Default::default()
         };
         let text = screen(&status, Terminal::plain());
-        assert!(text.contains("STATE    OK - everything works"));
+        assert!(text.contains("STATE    OK - healthy"));
         assert!(!text.contains("\nNEXT\n"), "{text}");
     }
 }

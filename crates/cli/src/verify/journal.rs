@@ -1,6 +1,7 @@
-//! The part of `antiphon verify --data DIR` about the audit journal.
-//! Promise: what does not hold is named by group, entry and place; a gap to the log is said.
-//! Not here: reading it (`node`).
+//! Prints the audit journal section of `antiphon verify --data DIR`.
+//!
+//! Each violation is reported with its group, entry and file position. Any gap between the journal
+//! and the log is reported too. The `verify` crate reads the journal.
 
 use node::{JournalBreach, JournalProof};
 
@@ -9,10 +10,11 @@ use crate::failure::Failure;
 use crate::table::{columns, days_ago, grouped, indented, or_dash};
 use crate::terminal::Terminal;
 
-/// Breaches that are printed; programs get all that are told one by one.
+/// Maximum number of violations in the text output. The JSON output has all that were recorded
+/// individually.
 const BREACHES_SHOWN: usize = 10;
 
-/// As programs read it.
+/// Returns the journal report as JSON.
 pub fn as_json(proof: &JournalProof) -> serde_json::Value {
     let groups = proof.groups.iter().map(|held| {
         serde_json::json!({
@@ -45,17 +47,17 @@ pub fn as_json(proof: &JournalProof) -> serde_json::Value {
     })
 }
 
-/// A heading, a row for each group, and what does not hold.
+/// Formats the journal report as text: a heading, a row per group, and any violations.
 pub fn rows(proof: &JournalProof, now_ms: u64, terminal: Terminal) -> String {
     let heading = terminal.heading("JOURNAL");
     if let Some(reason) = &proof.unreadable {
-        let said = terminal.bad(&format!("x it cannot be read: {reason}"));
+        let said = terminal.bad(&format!("x the journal cannot be read: {reason}"));
         return format!("\n{heading}\n  {said}\n");
     }
     if proof.segments == 0 {
-        return format!("\n{heading}\n  it is empty\n");
+        return format!("\n{heading}\n  the journal is empty\n");
     }
-    let mut table = columns(&["GROUP", "ENTRIES>", "FROM>", "TO>", "GAP TO THE LOG"]);
+    let mut table = columns(&["GROUP", "ENTRIES>", "FROM>", "TO>", "GAP BEFORE LOG"]);
     for held in &proof.groups {
         let gap = held.gap.map(|(first, last)| {
             let both = format!("{} to {}", grouped(first), grouped(last));
@@ -70,7 +72,7 @@ pub fn rows(proof: &JournalProof, now_ms: u64, terminal: Terminal) -> String {
         ]);
     }
     let size = format!(
-        "{} segments, {} MiB, the oldest of {}",
+        "{} segments, {} MiB, oldest: {}",
         grouped(proof.segments),
         grouped(proof.bytes >> 20),
         days_ago(proof.oldest_day.unwrap_or_default(), now_ms)
@@ -85,7 +87,7 @@ pub fn rows(proof: &JournalProof, now_ms: u64, terminal: Terminal) -> String {
     let shown = proof.breaches.len().min(BREACHES_SHOWN) as u64;
     let more = proof.breaches.len() as u64 - shown + proof.more_breaches;
     if more > 0 {
-        let line = format!("x and {} more, which --output json tells", grouped(more));
+        let line = format!("x and {} more; see --output json", grouped(more));
         text.push_str(&format!("  {}\n", terminal.bad(&line)));
     }
     text
@@ -98,14 +100,15 @@ fn said(breach: &JournalBreach) -> String {
     }
 }
 
-/// What does not hold of the journal, as the command's failure.
+/// Returns a CLI failure if the journal is unreadable or has a violation.
 pub fn failure(proof: &JournalProof) -> Option<Failure> {
     let sentence = match (&proof.unreadable, proof.breaches.first()) {
         (Some(reason), _) => format!("the audit journal cannot be read: {reason}"),
-        (None, Some(breach)) => format!("the audit journal: {}", said(breach)),
+        (None, Some(breach)) => format!("the audit journal is damaged: {}", said(breach)),
         (None, None) => return None,
     };
-    let next = "the same command on another node, whose journal has these entries too; this one may start: its log and snapshots hold";
+    let next = "the same command on another node, whose journal also has these entries; this node can still \
+     start, because its log and snapshots are intact";
     let failure = Failure::plain(sentence).with_reason("JOURNAL_DAMAGED");
     Some(failure.with_next(next))
 }
@@ -119,7 +122,7 @@ mod tests {
     fn proof() -> JournalProof {
         let breach = JournalBreach {
             entries: Some((1, 7, 7)),
-            seen: "a record does not fit its checksum",
+            seen: "record checksum mismatch",
             place: "file a.wal, byte 9".into(),
         };
         JournalProof {
@@ -141,28 +144,28 @@ mod tests {
     }
 
     #[test]
-    fn what_it_holds_and_what_does_not_hold_is_printed_and_counted() {
+    fn prints_journal_contents_and_violations() {
         let now_ms = 20_454 * 86_400_000;
         let text = rows(&proof(), now_ms, Terminal::plain());
         assert!(
-            text.contains("(3 segments, 3 MiB, the oldest of 1 day ago)"),
+            text.contains("(3 segments, 3 MiB, oldest: 1 day ago)"),
             "{text}"
         );
         assert!(text.contains("1 901 to 2 000"), "{text}");
         let line =
-            "x cell c1, at entry 7: a record does not fit its checksum (file a.wal, byte 9)\n";
+            "x cell c1, at entry 7: record checksum mismatch (file a.wal, byte 9)\n";
         assert_eq!(text.matches(line).count(), BREACHES_SHOWN);
         assert!(text.contains("x and 7 more"), "{text}");
-        let failure = failure(&proof()).expect("it is damaged");
+        let failure = failure(&proof()).expect("the journal is damaged");
         assert!(failure.sentence.contains("cell c1, at entry 7"));
         assert_eq!(as_json(&proof())["groups"][0]["gap"]["last"], 2_000);
     }
 
     #[test]
-    fn an_empty_journal_is_no_failure_and_one_that_cannot_be_read_is() {
+    fn empty_journal_passes_and_unreadable_journal_fails() {
         let empty = JournalProof::default();
         assert!(failure(&empty).is_none());
-        assert!(rows(&empty, 0, Terminal::plain()).contains("it is empty"));
+        assert!(rows(&empty, 0, Terminal::plain()).contains("the journal is empty"));
         let unreadable = JournalProof {
             unreadable: Some("not a folder".into()),
             ..JournalProof::default()

@@ -1,6 +1,7 @@
-//! How the stream of a followed conversation is opened.
-//! Promise: as much waits for the connection as its state may send at once.
-//! Not here: waiting (`follow`), what a message means (`step`).
+//! The gRPC calls behind a conversation stream: opening it, and the unary fallback.
+//!
+//! The request buffer holds everything that the state machine can send in one burst. The event loop
+//! is in `stream_driver` and the protocol logic is in `state`.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::follow::Followed;
 use crate::link::Opening;
 
 impl Followed for State {
-    /// The begin, one message on the way and a few markers.
+    /// Room for the opening request, one in-flight message and a few indicators.
     const UP_BOUND: usize = 16;
 
     fn open(

@@ -1,7 +1,8 @@
-//! The state of a followed conversation: what each message of the server means.
-//! Promise: no IO and no clock of its own; items are handed on in order, each once; at most one
-//! message is on the way; a message leaves the outbox acknowledged, refused for good or out of time.
-//! Not here: waiting (`follow`).
+//! The client-side state machine of a conversation stream.
+//!
+//! It performs no I/O and reads no clock. Items are delivered in order, exactly once. At most one
+//! message is in flight. A message leaves the outbox only when it is acknowledged, is permanently
+//! refused or times out. The event loop is in `stream_driver`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,13 +20,15 @@ use crate::follow::{self, Steps};
 use crate::seams::Seams;
 use crate::stored::StoredMessages;
 
-/// Messages that wait for the one on the way; a person has fewer, a program waits.
+/// Maximum number of messages in the outbox. A person never types this many, and a program can
+/// wait.
 pub(crate) const OUTBOX_MAX: usize = 64;
 
-/// A message for which no stream works is sent by itself after this long: an election between near sites is over then.
+/// How long the stream must be down before messages are sent as unary calls. A leader election
+/// between nearby sites finishes within this time.
 const ASIDE_AFTER: Duration = Duration::from_secs(2);
 
-/// What the loop does next, in order.
+/// An instruction from this state machine to the event loop, which runs them in order.
 pub(crate) type Step = follow::Step<State>;
 
 #[derive(Debug)]
@@ -33,14 +36,15 @@ struct Pending {
     request: api::SendRequest,
     answer: Option<Answer>,
     deadline: Instant,
-    /// It was written to a stream at least once since the last definite no.
+    /// Whether the message was sent at least once without being definitely rejected.
     written: bool,
     not_before: Option<Instant>,
-    /// When it is sent beside the stream again if none works.
+    /// When to retry the unary fallback if the stream is still down.
     aside_again: Option<Instant>,
-    /// What was said before it is still at the site that has stored that, by the last word of this endpoint.
+    /// The endpoint that last confirmed that the previous message is still in its site's spool.
     follows_stored: Option<String>,
-    /// A site that is cut off has it, and its sender was told: it waits for a stream, however long that takes.
+    /// Whether an isolated site spooled the message and the sender was notified. A spooled message
+    /// has no deadline: it waits until the stream reconnects.
     stored: bool,
     backoff: Backoff,
     last: Option<CallError>,
@@ -66,7 +70,8 @@ impl Pending {
         !self.stored && self.deadline <= now
     }
 
-    /// Tells the sender, who waits no longer, how a message stands that is sent again all the same.
+    /// Marks the message as spooled and returns `error` to the waiting sender, if any. The message
+    /// stays in the outbox to be resent.
     fn tell(&mut self, error: CallError) -> Option<Step> {
         self.stored = true;
         let answer = self.answer.take()?;
@@ -75,22 +80,24 @@ impl Pending {
     }
 }
 
-/// The state of one followed conversation.
+/// The state of one conversation stream.
 pub(crate) struct State {
     conversation_id: String,
     cursor: u64,
     observe: bool,
     outbox: VecDeque<Pending>,
-    /// What sites have stored of all conversations of this client.
+    /// This client's spooled messages, across all conversations.
     messages: Arc<StoredMessages>,
-    /// When the front of the outbox was written to this stream.
+    /// When the first message in the outbox was written to the current stream.
     on_way_since: Option<Instant>,
-    /// Whether the front had been written before: a refusal tells of the last time alone.
+    /// Whether the first message had been sent before the current attempt. A refusal applies only
+    /// to the latest attempt.
     was_written: bool,
     welcomed: bool,
-    /// A message is being sent beside the stream; whether it had been written before.
+    /// `Some` while a unary fallback call is in flight. The value is whether that message had been
+    /// sent before.
     aside: Option<bool>,
-    /// Since when no stream works.
+    /// When the stream went down, or `None` while it is up.
     down_since: Option<Instant>,
     attempt_timeout: Duration,
     backoff: Backoff,
@@ -136,7 +143,7 @@ impl Steps for State {
     fn on_message(&mut self, now: Instant, message: api::AttachResponse) -> Vec<Step> {
         use attach_response::Response;
         let Some(response) = message.response else {
-            return Vec::new(); // a kind of message that a newer server knows
+            return Vec::new(); // A message type from a newer server.
         };
         match response {
             Response::Welcome(welcome) => self.on_welcome(welcome),
@@ -200,8 +207,8 @@ impl Steps for State {
         let told = self.outbox.iter().filter(|pending| !pending.stored);
         let deadlines = told.map(|pending| pending.deadline);
         let stuck = self.on_way_since.map(|since| since + self.attempt_timeout);
-        // Before the welcome nothing can be written: a due moment then would be a clock that has
-        // always rung already, and the stream would never be opened anew.
+        // Nothing can be written before the welcome message. Including the retry time in that state
+        // would make the timer fire continuously, and the stream would never reopen.
         let writable = self.welcomed && self.on_way_since.is_none();
         let front = self.outbox.front().filter(|_| writable);
         let due = front.and_then(|pending| pending.not_before);
@@ -226,7 +233,8 @@ impl Steps for State {
         waiting.retain(|pending| !pending.stored);
         let mut steps: Vec<Step> = Vec::new();
         for pending in waiting {
-            // However the stream ended, what was written may have been done before.
+            // A message that was already sent may have been stored, regardless of why the stream
+            // ended.
             let error = match pending.written {
                 true => out_of_time(&pending),
                 false => error.clone(),
@@ -280,7 +288,7 @@ impl State {
         self.cursor
     }
 
-    /// Takes a message over.
+    /// Adds a message to the outbox, or fails it if the outbox is full.
     pub(crate) fn submit(
         &mut self,
         request: api::SendRequest,
@@ -291,7 +299,7 @@ impl State {
         let stored = known
             .find(|pending| pending.stored && pending.request.request_id == request.request_id);
         if let Some(stored) = stored {
-            // It is asked for again, and waits no longer than that.
+            // The caller is retrying a spooled message, so the new deadline applies.
             (stored.answer, stored.deadline, stored.stored) = (answer, deadline, false);
             stored.follows_stored = None;
             return Vec::new();
@@ -301,14 +309,14 @@ impl State {
             ..Pending::new(request, deadline, &self.backoff)
         };
         if self.outbox.len() >= OUTBOX_MAX {
-            let message = format!("{OUTBOX_MAX} messages are waiting already");
+            let message = format!("the outbox is full ({OUTBOX_MAX} messages); retry later");
             return vec![settle(pending, Err(CallError::local(Kind::Later, message)))];
         }
         self.outbox.push_back(pending);
         Vec::new()
     }
 
-    /// The message to write now, if one is due and none is on the way.
+    /// Returns the next message to write, if one is due and none is in flight.
     pub(crate) fn pump(&mut self, now: Instant) -> Option<api::AttachRequest> {
         if !self.welcomed || self.on_way_since.is_some() {
             return None;
@@ -344,7 +352,7 @@ impl State {
             return Vec::new();
         }
         if item.sequence > self.cursor + 1 {
-            let message = format!("item {} came after {}", item.sequence, self.cursor);
+            let message = format!("gap in the transcript: received item {} after item {}", item.sequence, self.cursor);
             return self.leave(CallError::local(Kind::OutcomeUnknown, message), Vec::new());
         }
         self.cursor = item.sequence;
@@ -354,7 +362,7 @@ impl State {
             self.conversation_id = conversation_id.clone();
             self.cursor = 0;
             steps.push(Step::Emit(Event::Continued { conversation_id }));
-            let error = CallError::local(Kind::Later, "the conversation goes on under another id");
+            let error = CallError::local(Kind::Later, "the conversation continues under a new ID");
             steps.extend(self.leave(error, Vec::new()));
         }
         steps
@@ -368,7 +376,7 @@ impl State {
         let settled = is_front.then(|| self.take(0)).flatten();
         match settled {
             Some(pending) => vec![settle(pending, Ok(sent))],
-            None => Vec::new(), // of a message whose budget was spent
+            None => Vec::new(), // A late acknowledgment of a message that already timed out.
         }
     }
 
@@ -396,16 +404,18 @@ impl State {
         self.give_back(0, error)
     }
 
-    /// The message at a place of the outbox was refused for good.
+    /// Removes the permanently refused message at index `at` and returns it to the sender.
     fn give_back(&mut self, at: usize, error: CallError) -> Vec<Step> {
-        // The site that has stored a message begins another conversation with it when this one has ended.
+        // If the conversation has ended, the site that spooled the message opens a new one with it,
+        // so this is not a failure.
         let goes_on = |pending: &Pending| pending.stored && error.is_of_ended_conversation();
         let refused = self.take(at).filter(|pending| !goes_on(pending));
         let settled = refused.map(|pending| settle(pending, Err(error)));
         settled.into_iter().collect()
     }
 
-    /// The message at a place of the outbox leaves it: it has got through, or never will.
+    /// Removes the message at index `at` from the outbox, once it is delivered or has failed
+    /// permanently.
     fn take(&mut self, at: usize) -> Option<Pending> {
         if at == 0 {
             self.on_way_since = None;
@@ -415,7 +425,8 @@ impl State {
         Some(taken)
     }
 
-    /// A message that a site has stored, and that was asked for again in vain, stays before what was said next.
+    /// Reports a timeout for each spooled message whose retry has expired. The message stays in the
+    /// outbox, ahead of later messages.
     fn wait_on(&mut self, now: Instant) -> Vec<Step> {
         let late = self.outbox.iter_mut().filter(|it| it.is_late(now));
         let stored = late.filter(|it| self.messages.has(&it.request.request_id));
@@ -423,8 +434,11 @@ impl State {
         told.collect()
     }
 
-    /// The place of what goes beside the stream next: the first message whose sender was told nothing. Behind one that a site
-    /// has stored, that one is asked for first: were another site reached by now, the next message would overtake it there.
+    /// Returns the outbox index of the next message to send as a unary call: the first one that is
+    /// not spooled.
+    ///
+    /// If spooled messages precede it, the first of them is resent before it. Otherwise the new
+    /// message could reach another site and overtake them.
     fn aside_next(&self) -> Option<usize> {
         let untold = self.outbox.iter().position(|pending| !pending.stored)?;
         match self.outbox[untold].follows_stored.is_some() {
@@ -433,7 +447,7 @@ impl State {
         }
     }
 
-    /// When a message goes beside the stream, if none works.
+    /// Returns when the next unary fallback call is due, if the stream is down.
     fn aside_at(&self) -> Option<Instant> {
         let next = self.outbox.get(self.aside_next()?)?;
         let first = self.down_since? + ASIDE_AFTER;
@@ -464,7 +478,7 @@ impl State {
         let had_been_written = self.aside.take().unwrap_or(true);
         let is_it = |pending: &Pending| pending.request.request_id == request_id;
         let Some(place) = self.outbox.iter().position(is_it) else {
-            return Vec::new(); // the stream was faster, or its budget was spent
+            return Vec::new(); // The stream delivered it first, or it timed out.
         };
         let error = match answer {
             Ok(sent) => {
@@ -483,18 +497,20 @@ impl State {
         if error.kind != Kind::OutcomeUnknown {
             asked.written = had_been_written;
         }
-        // By the next time what was said before it may have got through, or get through elsewhere: that is asked for first.
+        // By the next attempt, the previous message may have been delivered or may be deliverable
+        // through another site, so resend that one first.
         asked.follows_stored = None;
         asked.aside_again = Some(at + asked.backoff.next(&self.seams, error.retry_after));
         asked.last = Some(error);
         Vec::new()
     }
 
-    /// A site that is cut off has stored the message at a place of the outbox, or has it still.
+    /// Handles a reply that an isolated site has spooled, or still holds, the message at `index` in
+    /// the outbox.
     fn on_stored(&mut self, place: usize, mut error: CallError) -> Vec<Step> {
         let endpoint = error.metadata.remove(ENDPOINT);
         if self.outbox[place].stored {
-            // Its sender knows. What was said next may follow it there.
+            // The sender was already notified. The next message may now be sent to the same site.
             let untold = self.outbox.iter_mut().find(|pending| !pending.stored);
             if let Some(next) = untold {
                 next.follows_stored = Some(endpoint.unwrap_or_default());
@@ -548,12 +564,12 @@ fn out_of_time(pending: &Pending) -> CallError {
             reason: api::ErrorReason::OutcomeUnknown,
             ..CallError::local(
                 Kind::OutcomeUnknown,
-                "no acknowledgement came in time; the message may be stored",
+                "timed out waiting for an acknowledgment; the message may have been stored",
             )
         },
         (false, Some(last)) => last.clone(),
         (false, None) => {
-            CallError::local(Kind::Unreachable, "no endpoint took the message in time")
+            CallError::local(Kind::Unreachable, "timed out before any endpoint accepted the message")
         }
     }
 }

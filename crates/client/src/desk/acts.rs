@@ -1,12 +1,14 @@
-//! Acts: ids, subjects and texts of what an agent asks for.
-//! Promise: an act has one request id from its first attempt on.
-//! Not here: when an act is sent (`step`).
+//! Accessors for the request ID, ordering key and text of an agent action.
+//!
+//! An action keeps the same request ID from its first attempt onward. The `state` module decides
+//! when it is sent.
 
 use pb::api::v1::work_request::Request;
 
 use crate::call::Core;
 
-/// Gives the act its id if it has none; the id, empty for what needs none.
+/// Assigns a request ID if the action has none, and returns it. Returns an empty string for
+/// requests that carry no ID.
 pub(super) fn identify(request: &mut Request, core: &Core) -> String {
     let Some(id) = id_of(request) else {
         return String::new();
@@ -36,7 +38,8 @@ pub(super) fn id_of(request: &mut Request) -> Option<&mut String> {
     }
 }
 
-/// What acts are kept in order by: the conversation, the offer, or the agent.
+/// Returns the key within which actions stay in order: the conversation ID, the offer ID, or an
+/// empty string for actions on the agent.
 pub(super) fn subject(request: &Request) -> &str {
     match request {
         Request::Accept(it) => &it.offer_id,
@@ -52,7 +55,7 @@ pub(super) fn subject(request: &Request) -> &str {
     }
 }
 
-/// The text that a refusal gives back.
+/// Returns the text to hand back to the caller if the action fails.
 pub(super) fn draft(request: &Request) -> Option<String> {
     match request {
         Request::Reply(it) => Some(it.text.clone()),

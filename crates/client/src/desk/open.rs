@@ -1,6 +1,7 @@
-//! How the stream of a desk is opened.
-//! Promise: as much waits for the connection as its state may send at once.
-//! Not here: waiting (`follow`), what a message means (`step`).
+//! The gRPC call that opens an agent session stream.
+//!
+//! The request buffer holds everything that the state machine can send in one burst. The event loop
+//! is in `stream_driver` and the protocol logic is in `state`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,11 +20,12 @@ use crate::call::Core;
 use crate::follow::Followed;
 use crate::link::Opening;
 
-/// A snapshot names up to a hundred conversations of up to 1 MiB each; one message holds one.
+/// Maximum size of a response message. A snapshot has up to 100 conversations of up to 1 MiB each,
+/// sent one per message.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl Followed for State {
-    /// Every act at once, the hello, heartbeats and markers.
+    /// Room for all pending actions, plus the hello message, heartbeats and indicators.
     const UP_BOUND: usize = ACTS_MAX + 64;
 
     fn open(

@@ -1,7 +1,8 @@
-//! The state of a desk: what each message of the server means.
-//! Promise: no IO and no clock of its own; a snapshot after a resume becomes changes; an act leaves
-//! the list done, refused for good or out of time.
-//! Not here: waiting (`follow`).
+//! The client-side state machine of an agent session.
+//!
+//! It performs no I/O and reads no clock. After a reconnect, it converts the server's snapshot into
+//! change events. An action stays pending until it succeeds, is permanently refused or times out.
+//! The event loop is in `stream_driver`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,14 +17,15 @@ use crate::error::{CallError, Kind};
 use crate::follow::{self, Steps};
 use crate::seams::Seams;
 
-/// Acts that wait for their answers: forty conversations of two dozen acts each.
+/// Maximum number of pending actions: enough for 40 conversations with two dozen actions each.
 pub(crate) const ACTS_MAX: usize = 1_024;
-/// Until the server says otherwise.
+/// Heartbeat interval used until the server specifies one.
 const HEARTBEAT_DEFAULT: Duration = Duration::from_secs(5);
-/// A server that asks for more is at fault, and less would be noise.
+/// Lower bound on the heartbeat interval. A shorter interval would be a server bug and would only
+/// add traffic.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
 
-/// What the loop does next, in order.
+/// An instruction from this state machine to the event loop, which runs them in order.
 pub(crate) type Step = follow::Step<State>;
 
 struct Act {
@@ -38,25 +40,25 @@ struct Act {
     last: Option<CallError>,
 }
 
-/// What the reader has seen; a snapshot is compared with it.
+/// What has been delivered to the caller so far. Snapshots are diffed against it.
 #[derive(Default)]
 struct Seen {
-    /// The last item of each conversation that is held.
+    /// The sequence number of the last item in each assigned conversation.
     held: BTreeMap<String, u64>,
-    /// The last note of each.
+    /// The number of the last note in each assigned conversation.
     notes: BTreeMap<String, u64>,
-    /// Open offers and their conversations.
+    /// Maps the ID of each open offer to its conversation ID.
     offers: BTreeMap<String, String>,
     ready: bool,
 }
 
-/// The state of one desk.
+/// The state of one agent session.
 pub(crate) struct State {
     login: DeskLogin,
     hello_id: String,
     acts: VecDeque<Act>,
     seen: Seen,
-    /// Named by the snapshot that is arriving.
+    /// The conversation and offer IDs received so far in the current snapshot.
     named: Option<BTreeSet<String>>,
     number: u64,
     welcomed: bool,
@@ -103,12 +105,12 @@ impl Steps for State {
 
     fn on_message(&mut self, now: Instant, message: api::WorkResponse) -> Vec<Step> {
         if message.number != self.number + 1 {
-            let text = format!("message {} came after {}", message.number, self.number);
+            let text = format!("gap in the stream: received message {} after message {}", message.number, self.number);
             return self.leave(CallError::local(Kind::OutcomeUnknown, text), Vec::new());
         }
         self.number = message.number;
         let Some(response) = message.response else {
-            return Vec::new(); // a kind of message that a newer server knows
+            return Vec::new(); // A message type from a newer server.
         };
         match response {
             Response::Welcome(welcome) => self.on_welcome(now, welcome),
@@ -139,7 +141,7 @@ impl Steps for State {
                 since_ms: it.since_ms,
             })],
             Response::Ended(ended) => {
-                let what = "the server ended the desk's stream";
+                let what = "the server ended the agent session stream";
                 let error = CallError::from_reason(ended.reason(), ended.retry_after_ms, what);
                 self.leave(error, ended.endpoints)
             }
@@ -170,7 +172,7 @@ impl Steps for State {
                 .is_some_and(|since| now >= since + self.attempt_timeout)
         };
         if self.acts.iter().any(stuck) {
-            let error = CallError::local(Kind::OutcomeUnknown, "an act was not answered in time");
+            let error = CallError::local(Kind::OutcomeUnknown, "timed out waiting for the response to an action");
             steps.extend(self.leave(error, Vec::new()));
         }
         for act in self
@@ -202,7 +204,8 @@ impl Steps for State {
         deadlines.chain(stuck).chain(due).chain(beat).min()
     }
 
-    /// An act may wait for the leader of a cell that is not the agent's own, while the desk's node is well.
+    /// Always returns `None`. An action may wait for the leader of another cell even though the
+    /// session's node is healthy.
     fn answer_due_since(&self) -> Option<Instant> {
         None
     }
@@ -215,7 +218,8 @@ impl Steps for State {
         let waiting: Vec<Act> = self.acts.drain(..).collect();
         let mut steps: Vec<Step> = Vec::new();
         for act in waiting {
-            // However the stream ended, what was written may have been done before.
+            // An action that was already sent may have taken effect, regardless of why the stream
+            // ended.
             let why = match act.written {
                 true => out_of_time(&act),
                 false => error.clone(),
@@ -258,7 +262,7 @@ impl State {
         self.login.session
     }
 
-    /// Takes an act over.
+    /// Queues an action, or fails it if too many are pending.
     pub(crate) fn submit(
         &mut self,
         mut request: Request,
@@ -278,14 +282,15 @@ impl State {
             last: None,
         };
         if self.acts.len() >= ACTS_MAX {
-            let message = format!("{ACTS_MAX} acts are waiting already");
+            let message = format!("too many pending actions ({ACTS_MAX}); retry later");
             return vec![fail(act, CallError::local(Kind::Later, message))];
         }
         self.acts.push_back(act);
         Vec::new()
     }
 
-    /// The next act to write now: due, not on the way, and none before it on the same subject.
+    /// Returns the next action to write: one that is due, is not in flight, and has no earlier
+    /// action with the same ordering key.
     pub(crate) fn pump(&mut self, now: Instant) -> Option<api::WorkRequest> {
         if !self.welcomed {
             return None;
@@ -306,7 +311,7 @@ impl State {
         Some(up(act.request.clone()))
     }
 
-    /// The heartbeat, when it is due.
+    /// Returns a heartbeat request if one is due.
     pub(crate) fn beat(&mut self, now: Instant) -> Option<api::WorkRequest> {
         let due = self.beat_at.is_some_and(|at| at <= now);
         (self.welcomed && due).then(|| {
@@ -319,7 +324,8 @@ impl State {
         self.welcomed = true;
         self.named = Some(BTreeSet::new());
         self.login.session = welcome.session;
-        // The next hello is another request: it names the session.
+        // The next hello includes the session ID, so it is a different request and needs a new
+        // request ID.
         self.hello_id = self.seams.uuid();
         if welcome.heartbeat_ms > 0 {
             self.heartbeat = Duration::from_millis(welcome.heartbeat_ms).max(HEARTBEAT_MIN);
@@ -334,8 +340,11 @@ impl State {
         steps
     }
 
-    /// The snapshot is complete: what it did not name has ended while the stream was down. Of cells that are silent nothing
-    /// is known yet: the next word of this kind tells.
+    /// Handles the end of a snapshot. Conversations and offers that it omitted ended while the
+    /// stream was down.
+    ///
+    /// Those in `silent` cells, which have not reported yet, are kept until a later ready message
+    /// covers them.
     fn on_ready(&mut self, silent: &[u32]) -> Vec<Step> {
         let named = self.named.take().unwrap_or_default();
         let goes_on = |id: &str| cell_of(id).is_some_and(|cell| silent.contains(&cell));
@@ -344,7 +353,7 @@ impl State {
         let is_over = |id: &String| !named.contains(id) && !goes_on(id);
         for conversation_id in held.into_iter().filter(is_over) {
             self.seen.forget(&conversation_id);
-            let reason = "it ended or moved on while the stream was down".to_owned();
+            let reason = "the conversation ended or was reassigned while the stream was down".to_owned();
             let gone = api::ConversationGone {
                 conversation_id,
                 reason,
@@ -410,7 +419,7 @@ impl State {
             }
             if item.sequence > *last + 1 {
                 let text = format!(
-                    "{conversation_id}: item {} came after {last}",
+                    "gap in the transcript of {conversation_id}: received item {} after item {last}",
                     item.sequence
                 );
                 return self.leave(CallError::local(Kind::OutcomeUnknown, text), Vec::new());
@@ -452,7 +461,7 @@ impl State {
     fn on_done(&mut self, done: api::WorkDone) -> Vec<Step> {
         match self.take(&done.request_id) {
             Some(act) => vec![Step::Settle(act.answer, Ok(done))],
-            None => Vec::new(), // of an act whose budget was spent
+            None => Vec::new(), // A late response to an action that already timed out.
         }
     }
 
@@ -502,7 +511,7 @@ impl Seen {
     }
 }
 
-/// The number of the cell that a conversation was born in, which its id begins with.
+/// Returns the number of the cell that created a conversation, which is the prefix of its ID.
 fn cell_of(conversation_id: &str) -> Option<u32> {
     let (cell, _) = conversation_id.strip_prefix('c')?.split_once('-')?;
     cell.parse().ok()
@@ -533,10 +542,10 @@ fn out_of_time(act: &Act) -> CallError {
             reason: api::ErrorReason::OutcomeUnknown,
             ..CallError::local(
                 Kind::OutcomeUnknown,
-                "no answer came in time; the act may have been done",
+                "timed out waiting for a response; the action may have taken effect",
             )
         },
         (false, Some(last)) => last.clone(),
-        (false, None) => CallError::local(Kind::Unreachable, "no endpoint took the act in time"),
+        (false, None) => CallError::local(Kind::Unreachable, "timed out before any endpoint accepted the action"),
     }
 }

@@ -1,6 +1,7 @@
-//! The cluster service of the fake: what operators ask that carries no request id.
-//! Promise: each of these is noted and answered as the test set it; the others are answered empty.
-//! Not here: connections (`super`).
+//! The fake's cluster service, used to test operator calls that carry no request ID.
+//!
+//! Each call is recorded and returns the error that the test queued, or else an empty response.
+//! Connections are handled in the parent module.
 
 use client::api;
 use rpc::api::v1::cluster_service_server::ClusterService;

@@ -1,6 +1,7 @@
-//! The agent service of the fake: the work stream alone.
-//! Promise: a snapshot of what the test set, then changes.
-//! Not here: connections (`super`).
+//! The fake's agent service. Only the session stream is implemented.
+//!
+//! It sends a snapshot of the state that the test set up, followed by changes. Connections are
+//! handled in the parent module.
 
 use client::api::{self, work_request, work_response::Response as Say};
 use rpc::api::v1::agent_service_server::AgentService;

@@ -1,6 +1,7 @@
-//! The conversation service of the fake.
-//! Promise: items follow the cursor, with the faults that the test asked for.
-//! Not here: connections (`super`).
+//! The fake's conversation service.
+//!
+//! It streams the items after the cursor, with any faults that the test injected. Connections are
+//! handled in the parent module.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! The floor service of the fake.
-//! Promise: a floor on which little happens is shown as late as the node has said that it would be.
-//! Not here: connections (`super`).
+//! The fake's supervisor service.
+//!
+//! It simulates a quiet contact center by sending each update as late as it announced. Connections
+//! are handled in the parent module.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::Service;
 
-/// What the node says of the next view.
+/// The announced maximum time until the next update.
 const NEXT_WITHIN: Duration = Duration::from_secs(60);
 
 macro_rules! methods {

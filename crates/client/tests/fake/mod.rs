@@ -1,11 +1,12 @@
-//! A cluster in memory that does what a test tells it: nodes that die, stay silent, refuse, repeat.
-//! Promise: one transcript behind all nodes; each message id is stored once; time is the test's.
-//! Not here: claims (the tests beside this folder).
-#![allow(dead_code, reason = "each test file uses a part")]
-#![allow(clippy::unwrap_used, reason = "a poisoned lock has failed the test")]
+//! An in-memory cluster for SDK tests. Its nodes can be made to crash, hang, refuse requests or
+//! repeat items.
+//!
+//! All nodes share one transcript, each request ID is stored once, and the test controls the clock.
+#![allow(dead_code, reason = "each test file uses only part of the fake")]
+#![allow(clippy::unwrap_used, reason = "a poisoned lock means that the test already failed")]
 #![allow(
     clippy::disallowed_methods,
-    reason = "the fake is the outside of the SDK"
+    reason = "the fake stands in for the SDK's environment"
 )]
 
 mod cluster;
@@ -32,28 +33,28 @@ use tonic::transport::Server;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// Bytes that a connection holds.
+/// Buffer size of a connection, in bytes.
 const PIPE_BYTES: usize = 256 * 1024;
 
-/// How a node behaves.
+/// The simulated health of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It works.
+    /// The node works normally.
     Up,
-    /// Nobody listens.
+    /// Connections are refused.
     Refusing,
-    /// Packets vanish.
+    /// Packets are dropped.
     BlackHole,
-    /// The process hangs: its machine takes connections, and nobody says a word on them.
+    /// The process hangs: the machine accepts connections but sends nothing on them.
     Hung,
-    /// Its power is gone: nobody is told that a connection has ended, and packets vanish.
+    /// The machine has lost power: packets are dropped and existing connections are not reset.
     Dark,
-    /// Its process is stopped; once it is up again it goes on with all its connections.
+    /// The process is suspended. When it resumes, its connections are intact.
     Frozen,
 }
 
 impl Mode {
-    /// Whether connections stay and carry nothing.
+    /// Returns true if existing connections stay open but carry no data.
     fn is_still(self) -> bool {
         matches!(self, Self::Dark | Self::Frozen)
     }
@@ -63,56 +64,58 @@ struct Node {
     mode: Mode,
     incoming: mpsc::Sender<DuplexStream>,
     pipes: Vec<AbortHandle>,
-    /// Whether its connections carry nothing.
+    /// Whether the node's connections are stalled.
     still: watch::Sender<bool>,
 }
 
-/// What all nodes share, and what the test may set.
+/// State shared by all nodes, which tests configure and inspect.
 #[derive(Default)]
 pub struct Shared {
     /// The transcript.
     pub items: Vec<api::Item>,
-    /// Sequences by message id.
+    /// Maps each message's request ID to its sequence number.
     pub stored: BTreeMap<String, u64>,
-    /// Every mutating request: node, request id.
+    /// The node and request ID of every mutating request received.
     pub asked: Vec<(String, String)>,
-    /// Cursors of every stream that began: node, cursor.
+    /// The node and cursor of every stream opened.
     pub begun: Vec<(String, u64)>,
-    /// Answers to unary calls, before they are done.
+    /// Errors to return from the next unary calls instead of executing them.
     pub statuses: VecDeque<Status>,
-    /// What is asked under this id is never done: each call gets this answer.
+    /// A request ID that always fails, and the error to return for it.
     pub never: Option<(String, Status)>,
-    /// No node reaches a majority: none opens a stream, and each gives this answer to a message.
+    /// If set, every node is isolated from the quorum: it refuses streams and returns this error
+    /// for messages.
     pub cut_off: Option<Status>,
-    /// Nobody leads: messages that come by a call wait at their nodes.
+    /// Whether the cluster has no leader. If so, unary sends block at their nodes.
     pub is_leaderless: bool,
-    /// Changes of leader so far. Each ends the streams of all nodes, which find the next one at once.
+    /// Number of leader changes so far. Each one ends all streams, and nodes find the new leader
+    /// immediately.
     pub leaders: u64,
-    /// These nodes have as many streams as they take.
+    /// Nodes that have reached their stream limit.
     pub full: Vec<String>,
-    /// Answers to messages of streams, before they are stored.
+    /// Refusals to return for the next stream messages instead of storing them.
     pub refusals: VecDeque<api::Refusal>,
-    /// So many messages are stored and never acknowledged.
+    /// Number of upcoming messages to store without acknowledging them.
     pub swallow_acks: usize,
-    /// Streams of this node leave this sequence out, once.
+    /// A sequence number that a stream omits once.
     pub skip_once: Option<u64>,
-    /// Streams repeat this many items before the cursor.
+    /// Number of already delivered items that a resumed stream repeats.
     pub repeat: u64,
-    /// Messages on the way at once: the most that were seen.
+    /// The endpoints that the cluster advertises.
     pub endpoints: Vec<api::Endpoint>,
-    /// Hellos of desks.
+    /// The hello messages received from agent sessions.
     pub hellos: Vec<api::LogInRequest>,
-    /// Heartbeats of desks.
+    /// Number of heartbeats received from agent sessions.
     pub beats: usize,
-    /// Open offers and held conversations that a desk's snapshot shows.
+    /// The open offers to include in an agent session's snapshot.
     pub offers: Vec<api::Offer>,
-    /// Whether the desk's snapshot holds the conversation.
+    /// Whether an agent session's snapshot includes the conversation.
     pub holds: bool,
-    /// The cells that have said nothing of their part of a desk yet.
+    /// Cells that have not yet reported their part of an agent session's snapshot.
     pub silent_cells: Vec<u32>,
 }
 
-/// A cluster in memory.
+/// An in-memory cluster.
 #[derive(Clone)]
 pub struct Fake {
     nodes: Arc<Mutex<BTreeMap<String, Node>>>,
@@ -121,7 +124,7 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// Nodes at these addresses, all up.
+    /// Creates a cluster with a healthy node at each address.
     pub fn of(addresses: &[&str]) -> Self {
         let fake = Self {
             nodes: Arc::default(),
@@ -156,7 +159,8 @@ impl Fake {
         self.nodes.lock().unwrap().insert(address.to_owned(), node);
     }
 
-    /// Changes a node; its connections break, but for those of one that loses its power, is stopped or goes on.
+    /// Changes a node's mode. This breaks its connections, unless the node loses power, is
+    /// suspended or resumes from suspension.
     pub fn set(&self, address: &str, mode: Mode) {
         let mut nodes = self.nodes.lock().unwrap();
         let node = nodes.get_mut(address).expect("the node exists");
@@ -170,7 +174,7 @@ impl Fake {
         }
     }
 
-    /// A client that dials this cluster.
+    /// Returns a client connected to this cluster.
     pub fn client(&self, addresses: &[&str]) -> Client {
         self.client_with(addresses, Options::default())
     }
@@ -181,7 +185,7 @@ impl Fake {
             dial: Arc::new(move |address: String| fake.clone().dial(address)),
             ..Seams::default()
         };
-        Client::connect_with(addresses.iter().copied(), options, seams).expect("addresses are good")
+        Client::connect_with(addresses.iter().copied(), options, seams).expect("the addresses are valid")
     }
 
     async fn dial(self, address: String) -> io::Result<BoxIo> {
@@ -227,19 +231,19 @@ impl Fake {
         Ok(Box::new(mine))
     }
 
-    /// Another node leads from now on.
+    /// Simulates a leader change.
     pub fn change_leader(&self) {
         self.shared.lock().unwrap().leaders += 1;
         self.changed.send_modify(|version| *version += 1);
     }
 
-    /// Somebody leads again: what has waited for that is done.
+    /// Ends the leaderless period, which unblocks waiting requests.
     pub fn lead(&self) {
         self.shared.lock().unwrap().is_leaderless = false;
         self.changed.send_modify(|version| *version += 1);
     }
 
-    /// Notes a connection to a node; where the node takes it.
+    /// Registers a connection to a node and returns the node's accept channel.
     fn keep(&self, address: &str, pipe: AbortHandle) -> mpsc::Sender<DuplexStream> {
         let mut nodes = self.nodes.lock().unwrap();
         let node = nodes.get_mut(address).expect("the node exists");
@@ -247,7 +251,7 @@ impl Fake {
         node.incoming.clone()
     }
 
-    /// Stores an item unless its message is known; its sequence.
+    /// Appends a message unless its request ID is a duplicate, and returns its sequence number.
     pub fn store(&self, author: api::author::Kind, id: &str, text: &str) -> u64 {
         let mut shared = self.shared.lock().unwrap();
         if let Some(sequence) = shared.stored.get(id) {
@@ -261,19 +265,19 @@ impl Fake {
         sequence
     }
 
-    /// The texts of the transcript.
+    /// Returns the text of each transcript item.
     pub fn texts(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
         shared.items.iter().map(text_of).collect()
     }
 
-    /// Request ids of mutating calls, in order.
+    /// Returns the request IDs of mutating calls, in order.
     pub fn ids(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
         shared.asked.iter().map(|(_, id)| id.clone()).collect()
     }
 
-    /// Nodes that were asked, in order.
+    /// Returns the node that received each recorded request, in order.
     pub fn asked_nodes(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
         shared.asked.iter().map(|(node, _)| node.clone()).collect()
@@ -288,7 +292,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Notes a mutating call; the answer that the test wants instead, if any.
+    /// Records a mutating call, and returns the error that the test injected for it, if any.
     fn note(&self, id: &str) -> Result<(), Status> {
         let mut shared = self.fake.shared.lock().unwrap();
         shared.asked.push((self.node.clone(), id.to_owned()));
@@ -303,7 +307,7 @@ impl Service {
     }
 }
 
-/// A message of the transcript.
+/// Builds a transcript item that contains a message.
 pub fn message(sequence: u64, author: api::author::Kind, id: &str, text: &str) -> api::Item {
     api::Item {
         sequence,
@@ -320,7 +324,7 @@ pub fn message(sequence: u64, author: api::author::Kind, id: &str, text: &str) -
     }
 }
 
-/// What an item says.
+/// Returns the text of an item, or an empty string if it is not a message.
 pub fn text_of(item: &api::Item) -> String {
     match &item.content {
         Some(api::item::Content::Message(message)) => message.text.clone(),
@@ -328,7 +332,7 @@ pub fn text_of(item: &api::Item) -> String {
     }
 }
 
-/// A refusal as a status, as the API writes it.
+/// Builds a gRPC error status in the API's format.
 pub fn status(reason: &str, retry: Option<Duration>, metadata: &[(&str, &str)]) -> Status {
     let metadata: std::collections::HashMap<String, String> = metadata
         .iter()
@@ -341,7 +345,7 @@ pub fn status(reason: &str, retry: Option<Duration>, metadata: &[(&str, &str)]) 
     Status::with_error_details(Code::Unavailable, reason, details)
 }
 
-/// A refusal inside a stream.
+/// Builds a refusal for use on a stream.
 pub fn refusal(reason: api::ErrorReason, retry_after_ms: u64) -> api::Refusal {
     api::Refusal {
         reason: reason.into(),

@@ -1,8 +1,9 @@
-//! A defect in one conversation's actor, planted.
-//! Promise: it harms no other conversation, is counted, and its own conversation goes on.
-//! Not here: defects of the machine (`domain`).
+//! Tests panic isolation between conversation actors.
+//!
+//! A panic in one actor is counted, affects no other conversation, and does not prevent its own
+//! conversation from continuing. Defects in the state machine are tested in `acd`.
 
-#[allow(dead_code, reason = "this test needs a part of it")]
+#[allow(dead_code, reason = "this test uses only part of the module")]
 #[path = "../../tests/group/mod.rs"]
 mod group;
 
@@ -63,10 +64,10 @@ fn message(conversation: ConversationId, id: &str) -> Command {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_one_actor_harms_no_other_and_is_reported() {
+async fn actor_panic_is_isolated_and_counted() {
     let (replica, view) = crate::replica::replica(CellId(1));
     let group = Arc::new(group::LocalGroup::new(replica));
-    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample has no fault");
+    let plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
     let plan = VersionedPlan {
         version: PlanVersion(1),
         plan: Arc::new(plan),
@@ -99,7 +100,7 @@ async fn a_panic_in_one_actor_harms_no_other_and_is_reported() {
         .await
         .expect("attached");
 
-    let actor = view.shared.hub.live(broken).expect("it is live");
+    let actor = view.shared.hub.live(broken).expect("the actor is running");
     assert!(actor.mailbox.try_send(ToActor::Panic).is_ok());
     while lost.events.recv().await.is_some() {}
 
@@ -107,7 +108,7 @@ async fn a_panic_in_one_actor_harms_no_other_and_is_reported() {
     assert_eq!(view.actor_failures(), 1);
     cell.act(message(other, "unharmed"))
         .await
-        .expect("the other goes on");
+        .expect("the other conversation is unaffected");
     assert!(kept.events.recv().await.is_some());
     cell.act(message(broken, "again"))
         .await

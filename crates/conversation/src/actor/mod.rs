@@ -1,7 +1,8 @@
-//! The actor of one conversation on the leader.
-//! Promise: acts of a conversation are proposed in the order in which they came; a panic here harms
-//! no other conversation.
-//! Not here: who may act (the machine), agents' streams (`hub`).
+//! The per-conversation actor that runs on the cell's leader.
+//!
+//! A conversation's actions are proposed in the order in which they arrive, and a panic in one
+//! actor affects no other conversation. The state machine authorizes actions, and `dispatcher`
+//! manages agent streams.
 
 mod run;
 mod step;
@@ -23,47 +24,49 @@ pub(crate) use run::activate;
 use crate::error::ActError;
 use crate::stream::{Attachment, MarkFrom};
 
-/// Messages that wait for one actor: both sides, every stream of the conversation, and its events.
+/// Capacity of an actor's mailbox, which is shared by actions from both parties, stream requests
+/// and committed events.
 pub(crate) const MAILBOX_MAX: usize = 256;
-/// Proposals of one conversation under way.
+/// Maximum number of in-flight proposals per conversation.
 pub(crate) const PROPOSALS_MAX: usize = 32;
-/// Streams attached to one conversation: a customer's devices and observers.
+/// Maximum number of streams attached to one conversation, counting the customer's devices and
+/// observers.
 pub(crate) const STREAMS_MAX: usize = 64;
-/// An actor without work and streams is passivated after this, in milliseconds.
+/// Time after which an actor with no work and no streams is passivated, in milliseconds.
 pub(crate) const IDLE_MS: u64 = 30_000;
 
-/// Answers an act.
+/// The channel on which an actor replies to a request.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, ActError>>;
 
-/// What an actor is told.
+/// A message in an actor's mailbox.
 pub(crate) enum ToActor {
-    /// Propose this and answer.
+    /// Proposes a command and replies with its result.
     Act {
         command: Box<Command>,
-        /// The trace that it belongs to, if anybody traces it.
+        /// The trace that the command belongs to, if it is traced.
         trace: Option<Box<Trace>>,
         answer: Answer<Done>,
     },
-    /// Attach a stream.
+    /// Attaches a stream to the conversation.
     Attach {
         cursor: Sequence,
         observe: bool,
         edge: NodeId,
         answer: Answer<Attachment>,
     },
-    /// A stream has gone.
+    /// Reports that a stream was closed.
     Leave { key: u64, our_fault: bool },
-    /// Somebody types or has read.
+    /// Relays a typing or read indicator.
     Mark {
         from: MarkFrom,
         typing: bool,
         read: Sequence,
     },
-    /// An event of this conversation was committed.
+    /// Delivers a committed event of this conversation.
     Applied(Arc<Event>),
-    /// An event could not be given, or what is served has changed: look again.
+    /// Wakes the actor after an event was dropped or the serving state changed.
     Look,
-    /// A planted defect, to show that it harms no other actor.
+    /// Makes the actor panic, to test that other actors are unaffected.
     #[cfg(test)]
     Panic,
 }

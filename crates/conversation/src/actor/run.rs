@@ -1,7 +1,7 @@
-//! The loop of an actor: it awaits what `step` has decided about.
-//! Promise: everything that was taken from the mailbox is answered, also at passivation and at the
-//! loss of leadership.
-//! Not here: decisions (`step`, the machine).
+//! The event loop of a conversation actor.
+//!
+//! Every request taken from the mailbox gets a reply, even if the actor is passivated or the node
+//! loses leadership. The synchronous decision logic is in `step` and in the state machine.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -38,14 +38,14 @@ use crate::stream::{AttachEvent, Attachment, DeskEvent, EndReason, Held, Leave, 
 type Outcome = Result<Committed<Reply>, ProposeError>;
 type Proposal = BoxFuture<'static, (For, Outcome)>;
 
-/// Pause after an entry about the customer's presence that failed.
+/// Delay before a failed customer presence proposal is retried.
 const PRESENCE_AGAIN: Duration = Duration::from_secs(1);
 
-/// Whom the outcome of a proposal is for.
+/// The recipient of a proposal's outcome.
 enum For {
-    /// A caller.
+    /// The caller that submitted the command.
     Caller(Answer<Done>),
-    /// The actor itself: the customer came or went.
+    /// The actor itself, which proposed that the customer connected or disconnected.
     Presence,
 }
 
@@ -58,15 +58,15 @@ struct ConversationActor {
     streams: Streams,
     presence: PresenceWatch,
     proposals: FuturesUnordered<Proposal>,
-    /// A proposal was made that the set has not polled.
+    /// True if `proposals` contains a proposal that has not been polled yet.
     fresh: bool,
-    /// The conversation was seen to end, and the next look is not yet sooner.
+    /// True if the conversation just ended and the passivation timer has not been shortened yet.
     ended: bool,
-    /// What this actor last knew of serving.
+    /// The last serving state that this actor observed.
     serving: Serving,
 }
 
-/// Starts the actor of a conversation in `term`.
+/// Starts the actor for a conversation in `term`.
 pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> ActorRef {
     let (sender, receiver) = mailbox::bounded("conversation", MAILBOX_MAX);
     let me = Arc::new(ActorEnd {
@@ -75,7 +75,8 @@ pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> Actor
         customer: AtomicBool::new(false),
         woken: Notify::new(),
     });
-    // Boxed: a future holds what it is given twice, before and after its first step.
+    // Boxed because an async function reserves space for its arguments twice, for before and after
+    // the first poll.
     let actor = Box::new(ConversationActor {
         id,
         core: core.clone(),
@@ -110,7 +111,8 @@ pub(crate) fn activate(core: &Arc<Core>, id: ConversationId, term: u64) -> Actor
     me
 }
 
-/// After a failed actor: its customer's streams have ended by our fault, and no actor knows of it.
+/// Proposes that the customer was disconnected by our fault. Called after an actor panics, because
+/// its streams have ended and no other actor knows about them.
 fn tell_gone(core: &Arc<Core>, conversation: ConversationId, term: u64) {
     let payload = core.stamp(Command::CustomerPresence(CustomerPresence {
         conversation,
@@ -121,7 +123,7 @@ fn tell_gone(core: &Arc<Core>, conversation: ConversationId, term: u64) {
     core.env
         .edge
         .spawn("conversation-gone", async move {
-            // A failure is made good by the count of the next leader.
+            // If this fails, the next leader's presence sweep corrects the state.
             let _ = group.propose(term, payload).await;
         })
         .detach();
@@ -182,7 +184,7 @@ impl ConversationActor {
         check: Pin<&mut Sleep>,
     ) -> Wake {
         let room = self.proposals.len() < PROPOSALS_MAX;
-        // Each branch that is not ready registers itself: the busy ones come first.
+        // Every branch that is not ready registers a waker, so the busiest branches come first.
         tokio::select! {
             biased;
             Some((asker, outcome)) = self.proposals.next() => Wake::Proposed(asker, outcome),
@@ -192,8 +194,9 @@ impl ConversationActor {
         }
     }
 
-    /// Whether this actor's term goes on; passes an interruption on. The hub wakes every actor after a
-    /// change, and it is seen here also when other work was ready at the same time.
+    /// Returns true if the node still serves in this actor's term, and forwards interruptions to
+    /// the streams. The dispatcher wakes every actor after a change. Checking on every iteration
+    /// also catches a change when other work was ready at the same time.
     fn serves(&mut self) -> bool {
         let now = self.core.view.shared.hub.serving();
         if self.outlived(now) {
@@ -204,7 +207,8 @@ impl ConversationActor {
         !changed || !self.left(now)
     }
 
-    /// Whether this actor was left behind by a change of serving that it did not see by itself.
+    /// Returns true, and ends all streams, if the dispatcher's generation has changed since this
+    /// actor started.
     fn outlived(&mut self, now: Serving) -> bool {
         if self.generation == self.core.view.shared.hub.generation() {
             return false;
@@ -216,7 +220,9 @@ impl ConversationActor {
         true
     }
 
-    /// Whether this actor's term has passed; passes an interruption on otherwise.
+    /// Handles a change of the serving state. If the node no longer serves in this actor's term,
+    /// ends all streams and returns true. Otherwise notifies the streams of the interruption or
+    /// resumption.
     fn left(&mut self, now: Serving) -> bool {
         match now {
             Serving::Yes {
@@ -264,10 +270,10 @@ impl ConversationActor {
             }
             ToActor::Mark { from, typing, read } => self.mark(from, typing, read),
             ToActor::Applied(event) => self.applied(&event),
-            // What was missed is read after each message.
+            // The loop checks for missed events after every message.
             ToActor::Look => {}
             #[cfg(test)]
-            ToActor::Panic => panic!("a planted defect"),
+            ToActor::Panic => panic!("injected panic"),
         }
     }
 
@@ -294,7 +300,7 @@ impl ConversationActor {
             .push(async move { (asker, group.propose(term, payload).await) }.boxed());
     }
 
-    /// Polls new proposals once, so that they enter the log in the order in which they were made.
+    /// Polls new proposals once so that they enter the log in submission order.
     async fn start_proposals(&mut self) -> bool {
         if !std::mem::take(&mut self.fresh) {
             return false;
@@ -307,7 +313,8 @@ impl ConversationActor {
         ready.is_some_and(|(asker, outcome)| self.proposed(asker, outcome))
     }
 
-    /// Passes an outcome on; true when an entry about presence has to be tried again later.
+    /// Delivers a proposal's outcome. Returns true if a presence proposal failed and must be
+    /// retried later.
     fn proposed(&mut self, asker: For, outcome: Outcome) -> bool {
         match asker {
             For::Caller(answer) => {
@@ -322,7 +329,8 @@ impl ConversationActor {
         }
     }
 
-    /// Compares who is attached with what the machine believes, and proposes the difference.
+    /// Compares the attached customer streams with the presence in the state machine, and proposes
+    /// an update if they differ.
     fn reconcile_presence(&mut self) {
         let here = self.streams.customer_streams() > 0;
         self.me.customer.store(here, Ordering::Release);
@@ -335,8 +343,9 @@ impl ConversationActor {
             .core
             .view
             .with(|cell, _| concern::believed_here(cell, id));
-        // Where it goes on in another one, whoever is attached there is spoken for there. Who never came that far is told of
-        // here: nobody else has met that customer.
+        // If the conversation continues in a successor with an attached customer, the successor's
+        // actor reports presence. If the customer never attached to the successor, this actor must
+        // report the disconnect, because no other actor has seen the customer.
         let hub = &self.core.view.shared.hub;
         let speaks = |last| last == id || (!here && !hub.has_customer(last));
         let Some((_, believed)) = believed.filter(|(last, _)| speaks(*last)) else {
@@ -357,7 +366,7 @@ impl ConversationActor {
         self.propose(payload, For::Presence);
     }
 
-    /// Whether the edge of the customer's last stream cannot be reached.
+    /// Returns true if the edge of the customer's most recent stream is unreachable.
     fn is_cut_off(&self) -> bool {
         let edge = self.streams.edge.map(Edge::Node);
         edge.is_some_and(|edge| self.core.faults.our_fault(&edge))
@@ -468,7 +477,8 @@ impl ConversationActor {
         }
     }
 
-    /// After a full mailbox: gives the streams what the state has and they lack.
+    /// Catches the streams up from the state after events were dropped because the mailbox was
+    /// full.
     fn read_what_was_missed(&mut self) {
         if !self.me.missed.swap(false, Ordering::AcqRel) {
             return;
@@ -495,14 +505,15 @@ impl ConversationActor {
             && self.streams.may_rest(self.core.view.shared.mono_ms())
     }
 
-    /// The planted bug: the customer's last stream has gone, and the machine was not told yet.
+    /// Implements the `PassivateWithUnsentOutput` mutant: returns true if the customer's last
+    /// stream has closed and the disconnect has not been proposed yet.
     fn rests_untold(&self) -> bool {
         planted(Mutant::PassivateWithUnsentOutput)
             && self.me.customer.load(Ordering::Acquire)
             && self.streams.customer_streams() == 0
     }
 
-    /// Leaves the table, then answers whatever still waits.
+    /// Removes the actor from the actor table, then replies to all outstanding requests.
     async fn close(&mut self, receiver: &mut mailbox::Receiver<ToActor>) {
         self.core.view.shared.hub.forget(self.id, &self.me);
         receiver.close();
@@ -532,11 +543,11 @@ fn answer_proposal(answer: Answer<Done>, outcome: Outcome) {
         Ok(committed) => committed.reply.map_err(ActError::Refused),
         Err(error) => Err(error.into()),
     };
-    // Nobody waits any more: the caller's deadline has passed, the outcome stands in the log.
+    // Sending fails if the caller's deadline has passed. The outcome is still recorded in the log.
     let _ = answer.send(reply);
 }
 
-/// Whether a command counts against its customer's limit.
+/// Returns true if the command counts against the customer's rate limit.
 fn is_customers(command: &Command) -> bool {
     match command {
         Command::Send(send) => send.author == Actor::Customer,

@@ -1,6 +1,8 @@
-//! What an actor decides: which streams get what, when the customer came or went, when to rest.
-//! Promise: each stream gets items in order, without gap or repeat.
-//! Not here: awaiting (`run`).
+//! The synchronous logic of a conversation actor: stream fan-out, customer presence and
+//! passivation.
+//!
+//! Each stream receives transcript items in order, without gaps or duplicates. The async loop is in
+//! `run`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +14,8 @@ use super::{IDLE_MS, STREAMS_MAX};
 use crate::limits::Window;
 use crate::stream::{ATTACH_EVENTS_MAX, AttachEvent, EndReason, MarkFrom, Outlet};
 
-/// Least time between two markers of one side, in milliseconds; more often is of no use to a reader.
+/// Minimum interval between two indicators from the same party, in milliseconds. More frequent
+/// updates are of no use to the recipient.
 const MARK_MS: u64 = 100;
 
 struct Stream {
@@ -22,37 +25,37 @@ struct Stream {
     outlet: Outlet<AttachEvent>,
 }
 
-/// Who wants a stream.
+/// Options for a stream that is being attached.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewReader {
-    /// No customer: attached or not, it says nothing about presence.
+    /// True for an observer, whose stream does not affect customer presence.
     pub(crate) observe: bool,
-    /// Through which it came.
+    /// The edge node through which the stream is connected.
     pub(crate) edge: NodeId,
 }
 
-/// The reader's side of a new stream.
+/// The receiving half of a newly attached stream.
 pub(crate) struct Reader {
     pub(crate) events: mailbox::Receiver<AttachEvent>,
     pub(crate) why: Arc<OnceLock<EndReason>>,
 }
 
-/// A change of the customer's presence, to be proposed.
+/// A change in customer presence that must be proposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Presence {
     pub(crate) attached: bool,
     pub(crate) our_fault: bool,
 }
 
-/// The memory of an actor; nothing here is needed after a change of leader.
+/// An actor's streams, rate limit and idle timer. None of this needs to survive a leader change.
 pub(crate) struct Streams {
     streams: Vec<Stream>,
-    /// The edge of the customer's latest stream.
+    /// The edge of the customer's most recent stream.
     pub(crate) edge: Option<NodeId>,
-    /// The commands of the customer in the present window.
+    /// The customer's commands in the current rate limit window.
     pub(crate) window: Window,
     idle_since_ms: u64,
-    /// Without work and streams for so long, the actor rests.
+    /// Time without work or streams after which the actor is passivated, in milliseconds.
     rests_after_ms: u64,
     marked_ms: [u64; 2],
 }
@@ -69,12 +72,12 @@ impl Streams {
         }
     }
 
-    /// Whether one more stream may be attached.
+    /// Returns true if another stream may be attached.
     pub(crate) fn has_room(&self) -> bool {
         self.streams.len() < STREAMS_MAX
     }
 
-    /// Adds a stream whose reader has everything up to `last`.
+    /// Adds a stream whose reader already has all items up to `last`.
     pub(crate) fn attach(&mut self, key: u64, new: NewReader, last: Sequence) -> Reader {
         let (sender, events) = mailbox::bounded("attachment", ATTACH_EVENTS_MAX);
         let why = Arc::new(OnceLock::new());
@@ -94,14 +97,14 @@ impl Streams {
         Reader { events, why }
     }
 
-    /// Forgets a stream; true when it was the customer's last one.
+    /// Removes a stream. Returns true if it was the customer's last one.
     pub(crate) fn leave(&mut self, key: u64) -> bool {
         let before = self.customer_streams();
         self.streams.retain(|stream| stream.key != key);
         before > 0 && self.customer_streams() == 0
     }
 
-    /// Forgets streams whose reader has gone without a word.
+    /// Removes streams whose reader was dropped without a detach message reaching the actor.
     pub(crate) fn sweep(&mut self) {
         self.streams
             .retain(|stream| !stream.outlet.sender.is_closed());
@@ -111,7 +114,8 @@ impl Streams {
         self.streams.iter().filter(|stream| !stream.observe).count()
     }
 
-    /// Gives the next item to every stream that lacks it; false when a stream lacks an earlier one.
+    /// Sends `item` to every stream for which it is the next item. Returns false if a stream is
+    /// missing an earlier item.
     pub(crate) fn item(&mut self, item: &Arc<Item>) -> bool {
         let mut complete = true;
         self.streams.retain_mut(|stream| {
@@ -128,25 +132,27 @@ impl Streams {
         complete
     }
 
-    /// The sequence up to which every stream has everything.
+    /// Returns the highest sequence number that every stream has received, or `None` if there are
+    /// no streams.
     pub(crate) fn complete_to(&self) -> Option<Sequence> {
         self.streams.iter().map(|stream| stream.last).min()
     }
 
-    /// Gives an event that is no item to every stream.
+    /// Sends an event other than a transcript item to every stream.
     pub(crate) fn tell(&mut self, event: &AttachEvent) {
         self.streams
             .retain(|stream| stream.outlet.give(event.clone()));
     }
 
-    /// Gives an event that is no item to one stream.
+    /// Sends an event other than a transcript item to one stream.
     pub(crate) fn tell_one(&mut self, key: u64, event: AttachEvent) {
         let stream = self.streams.iter().find(|stream| stream.key == key);
-        // One that takes nothing is dropped with the next event for all.
+        // If the send fails, the next broadcast removes the stream.
         let _ = stream.map(|stream| stream.outlet.give(event));
     }
 
-    /// Whether a side may pass a marker on at `now_ms`: at most one in [`MARK_MS`].
+    /// Returns true if the party may send an indicator at `now_ms`. Allows at most one per
+    /// [`MARK_MS`].
     pub(crate) fn may_mark(&mut self, from: &MarkFrom, now_ms: u64) -> bool {
         let side = &mut self.marked_ms[usize::from(*from != MarkFrom::Customer)];
         let may = *side == 0 || now_ms.saturating_sub(*side) >= MARK_MS;
@@ -156,7 +162,8 @@ impl Streams {
         may
     }
 
-    /// Passes a marker on: not back to the customer's own streams.
+    /// Sends an indicator to the streams. A customer's indicator is not echoed to the customer's
+    /// own streams.
     pub(crate) fn mark(&mut self, from: &MarkFrom, typing: bool, read: Sequence) {
         let own = *from == MarkFrom::Customer;
         self.streams.retain(|stream| {
@@ -169,75 +176,78 @@ impl Streams {
         });
     }
 
-    /// Ends every stream for a reason.
+    /// Ends every stream with the given reason.
     pub(crate) fn end(&mut self, why: EndReason) {
         for stream in self.streams.drain(..) {
             stream.outlet.end(why);
         }
     }
 
-    /// Notes work at `now_ms`.
+    /// Records activity at `now_ms`, which restarts the idle timer.
     pub(crate) fn worked(&mut self, now_ms: u64) {
         self.idle_since_ms = now_ms;
     }
 
-    /// The conversation is over, little more is to come: the actor rests as soon as it need not remember any
-    /// more what its customer sent within `window_ms`.
+    /// Shortens the idle timeout after the conversation has ended. The actor then only needs to
+    /// outlive the customer's rate limit window of `window_ms`.
     pub(crate) fn is_over(&mut self, window_ms: u64) {
         self.rests_after_ms = window_ms.min(IDLE_MS);
     }
 
-    /// Without work and streams for so many milliseconds, the actor rests.
+    /// Returns the time without work or streams after which the actor is passivated, in
+    /// milliseconds.
     pub(crate) fn rests_after_ms(&self) -> u64 {
         self.rests_after_ms
     }
 
-    /// Whether the actor may be passivated at `now_ms`.
+    /// Returns true if the actor may be passivated at `now_ms`.
     pub(crate) fn may_rest(&self, now_ms: u64) -> bool {
         self.streams.is_empty() && now_ms.saturating_sub(self.idle_since_ms) >= self.rests_after_ms
     }
 }
 
-/// Whether the machine has to learn that the customer came or went: level-triggered, so that
-/// quick comings and goings and failed entries end in the truth.
+/// Tracks whether a customer's connect or disconnect must be proposed to the state machine. It is
+/// level-triggered, so the state converges even after rapid reconnects and failed proposals.
 #[derive(Debug, Default)]
 pub(crate) struct PresenceWatch {
-    /// A stream of the customer was attached under this leader: else its absence says nothing.
+    /// True once a customer stream has been attached to this actor. Until then, having no stream
+    /// does not imply that the customer disconnected.
     met: bool,
     our_fault: bool,
     under_way: bool,
     look: bool,
     here: bool,
-    /// What the machine believes was compared since the last change.
+    /// True if the presence in the state machine was found to match since the last change.
     agreed: bool,
 }
 
 impl PresenceWatch {
-    /// A stream of the customer was attached.
+    /// Records that a customer stream was attached.
     pub(crate) fn came(&mut self) {
         self.met = true;
         self.our_fault = false;
         self.look = true;
     }
 
-    /// The customer's last stream has gone.
+    /// Records that the customer's last stream was closed.
     pub(crate) fn left(&mut self, our_fault: bool) {
         self.our_fault = our_fault;
         self.look = true;
     }
 
-    /// Something may have changed.
+    /// Requests another comparison because the presence may have changed.
     pub(crate) fn look_again(&mut self) {
         self.look = true;
     }
 
-    /// An entry has ended; after a failure only the next round looks again.
+    /// Records that the proposal finished. After a failure, the comparison waits for the next timer
+    /// tick.
     pub(crate) fn settled(&mut self, failed: bool) {
         self.under_way = false;
         self.look = !failed;
     }
 
-    /// Notes who is attached now, however that came about.
+    /// Records whether the customer is currently connected, regardless of what caused the change.
     pub(crate) fn notice(&mut self, here: bool) {
         if here != self.here {
             self.here = here;
@@ -247,28 +257,31 @@ impl PresenceWatch {
         }
     }
 
-    /// The conversation has ended: the machine asks for nobody any more.
+    /// Skips the comparison because the conversation has ended and the state machine no longer
+    /// tracks presence.
     pub(crate) fn over(&mut self) {
         self.look = false;
         self.agreed = true;
     }
 
-    /// Whether nothing is left to tell the machine.
+    /// Returns true if no presence change remains to be proposed.
     pub(crate) fn is_settled(&self) -> bool {
         !self.met || self.agreed
     }
 
-    /// Whether there is anything to compare now.
+    /// Returns true if a comparison is due and no proposal is in flight.
     pub(crate) fn may_look(&self) -> bool {
         self.look && self.met && !self.under_way
     }
 
-    /// The edge of the customer's last stream cannot be reached.
+    /// Attributes the disconnect to our side because the edge of the customer's last stream is
+    /// unreachable.
     pub(crate) fn cut_off(&mut self) {
         self.our_fault = true;
     }
 
-    /// The entry to propose where `here` differs from what the machine believes.
+    /// Returns the change to propose if the actual presence differs from the presence recorded in
+    /// the state machine.
     pub(crate) fn differs(&mut self, here: bool, believed: bool) -> Option<Presence> {
         self.look = false;
         self.agreed = here == believed;
@@ -288,24 +301,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_customer_who_leaves_and_comes_back_before_the_commit_ends_up_here() {
+    fn reconnect_before_commit_converges_to_connected() {
         let mut watch = PresenceWatch::default();
         watch.came();
         watch.left(false);
-        let gone = watch.differs(false, true).expect("gone is proposed");
+        let gone = watch.differs(false, true).expect("the disconnect is proposed");
         assert!(!gone.attached);
         watch.came();
-        assert!(!watch.may_look(), "one entry at a time");
+        assert!(!watch.may_look(), "only one proposal is in flight at a time");
         watch.settled(false);
         assert!(watch.may_look());
         let back = watch
             .differs(true, false)
-            .expect("the machine believes the customer gone");
+            .expect("the state machine still records a disconnect");
         assert!(back.attached);
     }
 
     #[test]
-    fn a_failed_entry_is_tried_again_at_the_next_round_and_not_at_once() {
+    fn failed_proposal_is_retried_on_next_tick() {
         let mut watch = PresenceWatch::default();
         watch.came();
         assert!(watch.differs(true, false).is_some());
@@ -316,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_s_actor_says_nothing_of_a_customer_it_never_met() {
+    fn new_actor_reports_nothing_before_customer_attaches() {
         let mut watch = PresenceWatch::default();
         watch.look_again();
         assert!(!watch.may_look());

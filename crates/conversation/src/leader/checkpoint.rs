@@ -1,6 +1,9 @@
-//! Checkpoints: when one is due, asking every voter, and what a majority had.
-//! Promise: only a value that a majority of the voters reported is proposed; an idle cell writes none.
-//! Not here: comparing a logged checkpoint with this replica (`replica`), the loop (`run`).
+//! Creates checkpoints: decides when one is due, collects hashes from the voters, and finds the
+//! majority value.
+//!
+//! The leader only proposes hashes that a majority of the voters reported, and an idle cell writes
+//! no checkpoints. `replica` compares a committed checkpoint with the local hashes, and `run`
+//! drives this module.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,42 +20,44 @@ use tokio::time::{Instant, sleep};
 
 use super::Duties;
 
-/// Entries after which the next checkpoint is due.
+/// Number of log entries after which the next checkpoint is due.
 const ENTRIES: u64 = 10_000;
-/// Milliseconds of cell time after which one is due if anything was asked of the cell meanwhile.
+/// Cell time after which a checkpoint is due if any command was applied since the last one, in
+/// milliseconds.
 const EVERY_MS: u64 = 60_000;
-/// A voter that has not applied so far is asked again after this time.
+/// Delay before querying a voter again that has not yet applied the index.
 const AGAIN: Duration = Duration::from_millis(50);
-/// For so long voters are waited for. One that trails further back has other troubles, which the
-/// status names.
+/// Maximum time to wait for the voters. A voter that lags further has other problems, which the
+/// status report shows.
 const WITHIN: Duration = Duration::from_secs(5);
-/// Pause after voters were asked in vain.
+/// Delay before the next attempt after a checkpoint failed.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// What a replica says of one index.
+/// A replica's response to a request for its hashes at a log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seen {
-    /// Both chains there.
+    /// The replica has both hashes at that index.
     Mark {
-        /// The log's.
+        /// The hash chain of the log.
         log: Digest,
-        /// The machine's.
+        /// The hash chain of the state machine.
         machine: Digest,
     },
-    /// It has not applied or not written so far.
+    /// The replica has not yet applied or written that index.
     Behind,
-    /// It does not remember that index, or cannot be reached.
+    /// The replica no longer has the hashes for that index, or is unreachable.
     Unknown,
 }
 
-/// The other replicas of a cell.
+/// Queries the other replicas of a cell for their hashes.
 #[async_trait::async_trait]
 pub trait Voters: Send + Sync + 'static {
-    /// What the replica on `node` has at `index`, asked once and not waited for long.
+    /// Returns the hashes of the replica on `node` at `index`. Makes a single attempt with a short
+    /// timeout.
     async fn seen(&self, node: u64, index: LogIndex) -> Seen;
 }
 
-/// Reaches nobody: a cell without other nodes.
+/// A `VoterClient` that reaches no replica, for a cell without other nodes.
 pub(crate) struct NoVoters;
 
 #[async_trait::async_trait]
@@ -62,18 +67,18 @@ impl Voters for NoVoters {
     }
 }
 
-/// What decides whether a checkpoint is due.
+/// The inputs that determine whether a checkpoint is due.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     version: MachineVersion,
-    /// The last command applied.
+    /// The index of the last applied command.
     applied: LogIndex,
     last: Option<Checkpoint>,
     now: CellTime,
 }
 
-/// Whether a checkpoint is due. Its own entry is none that asks for the next: a cell of which nothing
-/// is asked writes nothing.
+/// Returns true if a checkpoint is due. A checkpoint's own entry does not count as activity, so an
+/// idle cell writes nothing.
 fn is_due(progress: Progress) -> bool {
     if progress.version < CHAIN_SINCE {
         return false;
@@ -87,7 +92,7 @@ fn is_due(progress: Progress) -> bool {
     progress.applied > logged && (many || late)
 }
 
-/// The value that more than half of `voters` said.
+/// Returns the hashes that more than half of all `voters` reported, if any.
 fn majority(voters: usize, said: &BTreeMap<u64, Seen>) -> Option<(Digest, Digest)> {
     said.values().find_map(|one| {
         let alike = said.values().filter(|other| *other == one).count();
@@ -98,16 +103,16 @@ fn majority(voters: usize, said: &BTreeMap<u64, Seen>) -> Option<(Digest, Digest
     })
 }
 
-/// What came of asking.
+/// The result of collecting hashes from the voters.
 #[derive(Debug)]
 pub(super) enum Collected {
-    /// A majority had this.
+    /// A majority reported these hashes.
     Agreed(Mark),
-    /// No value has a majority: a sentence for people.
+    /// No value has a majority. Contains a description for operators.
     NotAgreed(String),
 }
 
-/// Asks every voter for what it had at one index.
+/// Queries every voter for its hashes at `index` until a majority agrees.
 async fn collect(duties: Asked, voters: Vec<u64>, index: LogIndex) -> Collected {
     let until = Instant::now() + WITHIN;
     let count = voters.len();
@@ -132,7 +137,7 @@ async fn collect(duties: Asked, voters: Vec<u64>, index: LogIndex) -> Collected 
 
 fn sentence(index: LogIndex, said: &BTreeMap<u64, Seen>) -> String {
     let mut sentence = format!(
-        "no majority of the voters agrees on what they had at log index {index}, so nothing was noted:"
+        "no majority of the voters agrees on the hashes at log index {index}, so no checkpoint was written:"
     );
     for (place, (node, seen)) in said.iter().enumerate() {
         let comma = if place == 0 { "" } else { "," };
@@ -140,17 +145,17 @@ fn sentence(index: LogIndex, said: &BTreeMap<u64, Seen>) -> String {
             Seen::Mark { log, machine } => {
                 write!(
                     sentence,
-                    "{comma} node {node} has log {log} machine {machine}"
+                    "{comma} node {node} has log hash {log} and state hash {machine}"
                 )
             }
-            Seen::Behind => write!(sentence, "{comma} node {node} is not so far"),
-            Seen::Unknown => write!(sentence, "{comma} node {node} did not say"),
+            Seen::Behind => write!(sentence, "{comma} node {node} is behind"),
+            Seen::Unknown => write!(sentence, "{comma} node {node} reported no hashes"),
         };
     }
     sentence
 }
 
-/// What asking needs.
+/// Fetches hashes from the local replica or from a remote voter.
 #[derive(Clone)]
 struct Asked {
     core: Arc<crate::handle::Core>,
@@ -159,7 +164,8 @@ struct Asked {
 }
 
 impl Asked {
-    /// What one voter had, asked again while it is behind and there is time.
+    /// Returns one voter's hashes at `index`, retrying until the deadline while the voter is
+    /// behind.
     async fn ask(&self, voter: u64, index: LogIndex, until: Instant) -> Seen {
         loop {
             let seen = match self.us == Some(voter) {
@@ -174,7 +180,7 @@ impl Asked {
     }
 }
 
-/// The leader's checkpoints, one at a time.
+/// Drives the leader's checkpoints, one at a time.
 pub(super) struct Checkpoints {
     collecting: Option<BoxFuture<'static, Collected>>,
     logging: bool,
@@ -190,7 +196,7 @@ impl Checkpoints {
         }
     }
 
-    /// Begins to ask if a checkpoint is due and none is under way.
+    /// Starts collecting hashes if a checkpoint is due and none is in progress.
     pub(super) fn look(&mut self, duties: &Duties) {
         let under_way = self.collecting.is_some() || self.logging;
         if under_way || Instant::now() < self.not_before {
@@ -215,7 +221,7 @@ impl Checkpoints {
         }
     }
 
-    /// What came of asking; nothing while nobody is asked.
+    /// Waits for the current collection to finish. Never resolves if none is in progress.
     pub(super) async fn next(&mut self) -> Collected {
         match &mut self.collecting {
             Some(collecting) => {
@@ -227,7 +233,8 @@ impl Checkpoints {
         }
     }
 
-    /// Judges what came of asking; gives what is to be proposed.
+    /// Handles the result of a collection. Returns the hashes to propose, or raises an alarm if
+    /// there was no majority.
     pub(super) fn collected(&mut self, duties: &Duties, collected: Collected) -> Option<Mark> {
         let alarm = &duties.core.view.shared.alarm;
         match collected {
@@ -237,7 +244,7 @@ impl Checkpoints {
                 Some(mark)
             }
             Collected::NotAgreed(sentence) => {
-                tracing::error!(cell = duties.cell.0, sentence, "there is no checkpoint");
+                tracing::error!(cell = duties.cell.0, sentence, "failed to create a checkpoint");
                 self.not_before = Instant::now() + PAUSE;
                 *alarm.lock() = Some(sentence);
                 None
@@ -245,7 +252,7 @@ impl Checkpoints {
         }
     }
 
-    /// The proposal has ended, one way or another.
+    /// Records that the checkpoint proposal finished, and backs off if it failed.
     pub(super) fn logged(&mut self, failed: bool) {
         self.logging = false;
         if failed {
@@ -270,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_counts_only_with_more_than_half_of_all_voters() {
+    fn hashes_need_a_majority_of_all_voters() {
         let one = (Digest([1; 16]), Digest([7; 16]));
         let (a, b) = (mark(1, 7), mark(1, 8));
         assert_eq!(majority(3, &said(&[a, b, a])), Some(one));
@@ -278,24 +285,24 @@ mod tests {
         assert_eq!(majority(3, &said(&[a, b, Seen::Behind])), None);
         assert_eq!(majority(3, &said(&[a])), None, "one of three");
         let away = [Seen::Unknown, Seen::Unknown, a];
-        assert_eq!(majority(3, &said(&away)), None, "silence is no value");
+        assert_eq!(majority(3, &said(&away)), None, "missing responses do not form a majority");
         assert_eq!(majority(4, &said(&[a, a, b, b])), None);
         assert_eq!(majority(1, &said(&[a])), Some(one));
     }
 
     #[test]
-    fn the_sentence_says_what_each_voter_had() {
+    fn disagreement_message_lists_each_voter() {
         let text = sentence(
             LogIndex(40),
             &said(&[mark(1, 2), Seen::Behind, Seen::Unknown]),
         );
-        let has = "node 1 has log 01010101010101010101010101010101 machine 0202";
+        let has = "node 1 has log hash 01010101010101010101010101010101 and state hash 0202";
         assert!(
             text.contains("log index 40") && text.contains(has),
             "{text}"
         );
         assert!(
-            text.ends_with(", node 2 is not so far, node 3 did not say"),
+            text.ends_with(", node 2 is behind, node 3 reported no hashes"),
             "{text}"
         );
     }
@@ -316,7 +323,7 @@ mod tests {
     };
 
     #[test]
-    fn one_is_due_after_a_minute_with_work_or_after_ten_thousand_entries() {
+    fn checkpoint_is_due_after_an_active_minute_or_ten_thousand_entries() {
         assert!(is_due(QUIET));
         let sooner = Progress {
             now: CellTime(4_999 + EVERY_MS),
@@ -337,11 +344,11 @@ mod tests {
             version: MachineVersion(CHAIN_SINCE.0 - 1),
             ..busy
         };
-        assert!(!is_due(old), "the version does not know it");
+        assert!(!is_due(old), "this version does not support checkpoints");
     }
 
     #[test]
-    fn the_entry_of_a_checkpoint_asks_for_no_other() {
+    fn checkpoint_entry_does_not_trigger_another_checkpoint() {
         let idle = Progress {
             applied: LogIndex(11),
             now: CellTime(86_400_000),

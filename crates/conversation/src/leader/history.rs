@@ -1,27 +1,28 @@
-//! Whether this process has heard a leader since it began.
-//! Promise: what an earlier process left in the log or the vote is no sign of a leader.
-//! Not here: how long the cell had none (cell time: `clock`).
+//! Detects whether this process has received entries from a leader since it started.
+//!
+//! A log or vote left on disk by an earlier process does not count as contact with a leader. See
+//! `clock` for how the time without a leader is measured.
 
 use ports::GroupStatus;
 
-/// Where the log ended when this process began.
+/// Remembers where the log ended when this process started.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// `None` until the group has read it.
+    /// The last log index at startup, or `None` until the Raft group has loaded its log.
     log_end: Option<u64>,
 }
 
 impl History {
-    /// Looks at the group; the first look after it has read its disk counts.
+    /// Records the end of the log the first time that the group reports a status loaded from disk.
     pub(crate) fn note(&mut self, status: &GroupStatus) {
         if self.log_end.is_none() && status.term > 0 {
             self.log_end = Some(status.last_log);
         }
     }
 
-    /// Whether an entry was applied that this process did not find in its log: only a leader gives
-    /// one, and its first act is one. The vote tells nothing: it names the leader of before a
-    /// restart, and ourselves before a quorum has.
+    /// Returns true if an entry was applied that was not in the log at startup. Only a leader
+    /// creates entries, and every leader begins by appending one. The vote is no evidence: it may
+    /// name the leader from before the restart, or this node before a quorum has elected it.
     pub(crate) fn has_heard(&self, applied: u64) -> bool {
         self.log_end.is_some_and(|end| applied > end)
     }
@@ -41,9 +42,9 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_heard_by_an_entry_that_was_not_in_the_log() {
+    fn entry_beyond_startup_log_counts_as_leader_contact() {
         let mut history = History::default();
-        history.note(&status(0, 0)); // the disk is not read yet
+        history.note(&status(0, 0)); // The log is not loaded yet.
         history.note(&status(3, 40));
         history.note(&status(4, 60));
         assert!(!history.has_heard(40), "replayed");
@@ -51,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_knows_nothing_has_heard_nobody() {
+    fn no_leader_contact_before_log_is_loaded() {
         assert!(!History::default().has_heard(9));
     }
 }

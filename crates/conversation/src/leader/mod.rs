@@ -1,6 +1,8 @@
-//! The leader's own duties in its cell: the barrier, time, matching, plans, leases, presence.
-//! Promise: duties are level-triggered; a lost or repeated one harms nobody.
-//! Not here: what clients ask for (`actor`).
+//! Background tasks of a cell's leader: the barrier entry, timers, matching, routing configuration
+//! updates, leases and customer presence.
+//!
+//! The tasks are level-triggered, so a lost or repeated proposal is harmless. Client requests are
+//! handled in `actor`.
 
 mod checkpoint;
 mod history;
@@ -22,32 +24,36 @@ pub(crate) use run::run;
 use crate::handle::Core;
 use crate::left::Safe;
 
-/// The edge through which a client was last heard.
+/// The edge node through which a client was last connected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edge {
-    /// This node.
+    /// A specific edge node.
     Node(NodeId),
-    /// Not heard under this leader yet: any edge of the site at which it last logged in.
+    /// Any edge of the site where the client last signed in. Used until the client contacts the
+    /// current leader.
     AnyOf(SiteId),
 }
 
-/// Whose fault it is when a client is silent: the one place that decides it.
+/// Decides whether a client's silence is caused by an outage on our side. All such decisions use
+/// this trait.
 pub trait Faults: Send + Sync + 'static {
-    /// Whether this node has had no connection to the client's edge for two seconds.
+    /// Returns true if this node has had no connection to the client's edge for two seconds.
     fn our_fault(&self, edge: &Edge) -> bool;
-    /// Whether a site is declared degraded or down: its agents may not have seen an offer, though their edges are reached.
+    /// Returns true if a site is declared degraded or down. Its agents may have missed an offer
+    /// even though their edges are reachable.
     fn is_degraded(&self, site: &SiteId) -> bool;
 }
 
-/// What the control group knows of a cell: its leader copies it into the cell's log.
+/// The control group's information about a cell, which the leader copies into the cell's log.
 pub trait Registry: Send + Sync + 'static {
-    /// The newest machine version that the program of a node knows, if the node is known.
+    /// Returns the newest state machine version that a node's binary supports, or `None` if the
+    /// node is unknown.
     fn machine_version(&self, node: u64) -> Option<MachineVersion>;
-    /// The buckets that a cell is to hold, if the map names any cell.
+    /// Returns the buckets assigned to a cell, or `None` if the shard map has no cells.
     fn buckets(&self, cell: CellId) -> Option<HeldBuckets>;
 }
 
-/// Knows nothing: a cell without a control group.
+/// An empty registry for a cell without a control group.
 pub(crate) struct Unregistered;
 
 impl Registry for Unregistered {
@@ -60,7 +66,7 @@ impl Registry for Unregistered {
     }
 }
 
-/// What the duties need.
+/// The dependencies of the leader tasks.
 pub(crate) struct Duties {
     pub(crate) core: Arc<Core>,
     pub(crate) plan: watch::Receiver<Option<VersionedPlan>>,

@@ -1,6 +1,8 @@
-//! The loop of a cell's leader: it proposes what `step` finds due and watches leases and quorum.
-//! Promise: nothing is served before the leader's first entry is applied, nothing after its term.
-//! Not here: decisions (`step`, `leases`).
+//! The main loop of a cell's leader, which proposes due tasks and monitors agent leases and the
+//! quorum.
+//!
+//! The node serves nothing until the first entry of its term (the barrier) is applied, and nothing
+//! after the term ends. The decision logic is in `step` and `leases`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,42 +32,45 @@ use crate::hub::Serving;
 use crate::leases::Leases;
 use crate::left::Safe;
 
-/// Leases, quorum and duties are looked at this often even when nothing happens, in milliseconds.
+/// Interval of the periodic round that checks leases, the quorum and leader tasks even when the
+/// cell is idle, in milliseconds.
 const ROUND_MS: u64 = 100;
-/// A tick is applied within this after it was stamped, in milliseconds; those due by then are looked
-/// at too.
+/// Expected maximum delay between stamping and applying a tick, in milliseconds. A tick also
+/// considers offers that expire within this margin.
 const APPLIED_WITHIN_MS: u64 = 1_000;
-/// Leases are compared every so many rounds.
+/// Number of rounds between lease checks.
 const LEASE_ROUNDS: u64 = 5;
-/// Lease entries under way.
+/// Maximum number of in-flight lease proposals.
 const LEASE_PROPOSALS_MAX: usize = 256;
-/// The state is looked at no more often than this while entries stream in, in milliseconds.
+/// Minimum interval between state inspections while entries are being applied, in milliseconds.
 const LOOK_MS: u64 = 2;
-/// A new leader gives customers' clients this long to come back before it counts them, in milliseconds.
+/// Time that a new leader gives customers to reconnect before its presence sweep starts, in
+/// milliseconds.
 const RETURN_MS: u64 = 15_000;
-/// Conversations looked at in one round of that count.
+/// Maximum number of conversations that the presence sweep checks per round.
 const COUNT_PER_ROUND: usize = 256;
-/// Parts of the state in which one round looks for more of them.
+/// Maximum number of state partitions that the presence sweep scans per round.
 const PARTS_PER_ROUND: usize = 32;
-/// Pause after a barrier's entry that failed, in milliseconds.
+/// Delay before a failed barrier entry is retried, in milliseconds.
 const AGAIN_MS: u64 = 20;
 
 type Outcome = Result<Committed<Reply>, ProposeError>;
 type Proposal = BoxFuture<'static, (Asked, Outcome)>;
 
-/// What a proposal of the leader was about.
+/// The purpose of a proposal made by the leader.
 enum Asked {
-    /// One of its duties.
+    /// A leader task.
     Duty(Duty),
-    /// An agent's lease; compared again in any case.
+    /// An agent lease change. It needs no retry because leases are checked periodically.
     Lease,
-    /// A customer of whom no stream has come back.
+    /// A disconnect for a customer who did not reconnect.
     Gone(ConversationId),
-    /// What a majority of the voters had.
+    /// A checkpoint with the hashes that a majority of the voters reported.
     Checkpoint,
 }
 
-/// Follows leadership for as long as the cell runs here.
+/// Watches leadership changes and runs the leader tasks in each term that this node leads, until
+/// the cell is stopped.
 pub(crate) async fn run(duties: Duties) {
     let mut leadership = duties.core.group.leadership();
     let mut history = History::default();
@@ -73,7 +78,7 @@ pub(crate) async fn run(duties: Duties) {
         let now = *leadership.borrow_and_update();
         history.note(&duties.core.group.status());
         if now.is_self {
-            // Whatever an earlier term served ends here; nothing is served before the barrier.
+            // End the streams of any earlier term. Nothing is served until the barrier is applied.
             let hub = &duties.core.view.shared.hub;
             hub.set_serving(Serving::No { leader: None });
             duties.core.view.shared.alarms.lead(now.term);
@@ -84,7 +89,7 @@ pub(crate) async fn run(duties: Duties) {
                 continue;
             }
         }
-        // An alarm is the leader's: the next one asks anew.
+        // Only the leader reports a checkpoint alarm. The next leader collects the hashes again.
         duties.core.view.shared.alarm.lock().take();
         let leader = now.leader.filter(|_| !now.is_self);
         duties
@@ -110,36 +115,38 @@ pub(crate) async fn run(duties: Duties) {
         .set_serving(Serving::No { leader: None });
 }
 
-/// Why a leader's entry is due before anything is served.
+/// The reason that the leader must commit a barrier entry before serving.
 #[derive(Debug, Clone, Copy)]
 enum Barrier {
-    /// A term begins.
+    /// A new term has started.
     NewTerm {
-        /// Nobody was heard since this process began.
+        /// True if this process has had no contact with a leader since it started.
         after_restart_of_all: bool,
     },
-    /// A quorum answers again in the same term.
+    /// The quorum was restored within the same term.
     QuorumBack,
 }
 
-/// One term in which this node leads.
+/// The state of the leader tasks during one term.
 struct Term<'a> {
     duties: &'a Duties,
     term: u64,
     proposals: FuturesUnordered<Proposal>,
     under_way: Vec<Duty>,
-    /// Duties that failed: not again before the next round, so that a lost quorum costs no spin.
+    /// Tasks that failed and are not retried until the next round, which prevents a busy loop while
+    /// the quorum is lost.
     held: Vec<Duty>,
     rounds: u64,
     started: Instant,
     quorum_ok_at: Instant,
-    /// Conversations whose customer is still to be counted.
+    /// Conversations that the presence sweep has yet to check.
     to_count: Vec<ConversationId>,
-    /// The part of the conversations that is listed next, since streams were last lost.
+    /// The next state partition for the presence sweep to scan. It is reset whenever all streams
+    /// were ended.
     next_part: usize,
-    /// The newest machine version that every voter's program knows.
+    /// The newest state machine version that every voter supports.
     known: MachineVersion,
-    /// The buckets that the cell is to hold, while it does not know that it does.
+    /// The buckets assigned to the cell, if its state does not reflect them yet.
     buckets: Option<Arc<HeldBuckets>>,
     checkpoints: Checkpoints,
 }
@@ -209,7 +216,7 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Passes the barrier of a new term and serves; false when the term has passed.
+    /// Commits the barrier of a new term and starts serving. Returns false if the term ended first.
     async fn begin(
         &mut self,
         leadership: &mut watch::Receiver<Leadership>,
@@ -230,24 +237,27 @@ impl<'a> Term<'a> {
         if !self.pass(barrier, leadership).await {
             return false;
         }
-        // A restart of all voters has moved cell time by the wall clock: go on from there.
+        // After a restart of all voters, the barrier advances cell time by the wall clock, so
+        // anchor the clock again.
         let now = view.with(|cell, _| cell.now());
         shared.clock.lock().lead(now, shared.mono_ms());
         self.serve_anew();
         true
     }
 
-    /// Passes the barrier of a quorum that answers again; false when the term has passed. Nobody
-    /// could be heard meanwhile, so every lease and offer has its full period again.
+    /// Commits a barrier after the quorum is restored and resumes serving. Returns false if the
+    /// term ended first. Clients could not be served during the outage, so every lease and offer
+    /// restarts with its full timeout.
     async fn resume(&mut self, leadership: &mut watch::Receiver<Leadership>) -> bool {
-        let passed = self.pass(Barrier::QuorumBack, leadership).await;
-        if passed {
+        let committed = self.pass(Barrier::QuorumBack, leadership).await;
+        if committed {
             self.serve_anew();
         }
-        passed
+        committed
     }
 
-    /// Serves, and hears agents and counts customers from the beginning: every stream was ended.
+    /// Starts serving, and resets lease tracking and the presence sweep because all streams were
+    /// ended.
     fn serve_anew(&mut self) {
         let core = &self.duties.core;
         *core.leases.lock() = Leases::default();
@@ -261,20 +271,21 @@ impl<'a> Term<'a> {
         });
     }
 
-    /// Whether a quorum answers after streams were ended because none did.
+    /// Returns true if the quorum is back after its loss ended all streams.
     fn quorum_is_back(&self) -> bool {
         let core = &self.duties.core;
         let lapsed = matches!(core.view.shared.hub.serving(), Serving::Lapsed { .. });
         lapsed && core.group.has_quorum()
     }
 
-    /// Whether a quorum confirms this leader: only then may time decide anything.
+    /// Returns true if a quorum currently confirms this leader. Timeouts may only fire while this
+    /// is true.
     fn is_confirmed(&self) -> bool {
         let core = &self.duties.core;
         core.view.shared.hub.serving().is_confirmed() && core.group.has_quorum()
     }
 
-    /// Milliseconds since a quorum last confirmed this leader.
+    /// Returns the milliseconds since a quorum last confirmed this leader.
     fn unconfirmed_ms(&self) -> u64 {
         u64::try_from(self.quorum_ok_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -287,7 +298,8 @@ impl<'a> Term<'a> {
             Barrier::NewTerm {
                 after_restart_of_all,
             } => {
-                // The last entry is the last certain sign of the leader before.
+                // The last entry is the latest time at which the previous leader is known to have
+                // been alive.
                 let last = core.view.with(|cell, _| cell.now());
                 let now = shared.clock.lock().stamp(shared.mono_ms());
                 LeaderStarted {
@@ -304,7 +316,8 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Proposes the barrier's entry until it is applied; false when the term has passed.
+    /// Proposes the barrier entry, retrying until it is applied. Returns false if the term ended
+    /// first.
     async fn pass(
         &mut self,
         barrier: Barrier,
@@ -323,7 +336,8 @@ impl<'a> Term<'a> {
             match outcome {
                 Ok(_) => return true,
                 Err(ProposeError::Stopped { .. }) => return false,
-                // A lapsed lease also says `NotLeader`: leadership alone tells whether the term has passed.
+                // An expired leader lease also returns `NotLeader`, so only the leadership watch
+                // shows whether the term has ended.
                 Err(_) => {}
             }
             let seen = *leadership.borrow_and_update();
@@ -334,7 +348,7 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// When to look again without being told: at the next deadline or round.
+    /// Returns when to wake up if nothing else happens: at the next deadline or the next round.
     fn wake_at(&self, facts: Facts, round_at: Instant) -> Instant {
         let blocked = self.under_way.contains(&Duty::Tick) || self.held.contains(&Duty::Tick);
         match sleep_ms(facts) {
@@ -365,7 +379,8 @@ impl<'a> Term<'a> {
         })
     }
 
-    /// What may leave the state by the word of this term.
+    /// Returns the range that may be evicted from the state, if the archives confirmed it in this
+    /// term.
     fn archived(&self) -> Option<Safe> {
         let said = *self.duties.archived.borrow();
         said.filter(|safe| safe.term == self.term)
@@ -400,7 +415,8 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// A tick that says whose offers lapse out of our reach, or at a site that is not well.
+    /// Builds a tick that lists the agents whose expiring offers must not count as missed, because
+    /// their edge is unreachable or their site is degraded.
     fn tick(&self, now: CellTime) -> Tick {
         let by = now.plus_ms(APPLIED_WITHIN_MS);
         let core = &self.duties.core;
@@ -415,7 +431,7 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Those agents whose edges this node cannot reach.
+    /// Returns the given agents whose edge this node cannot reach.
     fn unreachable(&self, agents: Vec<(AgentId, SiteId)>) -> BTreeSet<AgentId> {
         let core = &self.duties.core;
         let leases = core.leases.lock();
@@ -442,7 +458,7 @@ impl<'a> Term<'a> {
                 if duty == Duty::HoldBuckets {
                     self.read_registry();
                 }
-                // What failed or was refused is due again with the next round, not at once.
+                // A task that failed or was refused is retried in the next round, not immediately.
                 if !matches!(outcome, Ok(Committed { reply: Ok(_), .. })) {
                     self.held.push(duty);
                 }
@@ -458,7 +474,7 @@ impl<'a> Term<'a> {
             index,
         }) = outcome
         {
-            tracing::debug!(index, %refusal, "a duty of the leader was refused");
+            tracing::debug!(index, %refusal, "a leader task was refused");
         }
         if let Ok(Committed {
             reply: Ok(Done::Ticked(ticked)),
@@ -488,7 +504,8 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Compares what the control group knows of this cell with what the cell knows.
+    /// Reads the supported state machine version and the bucket assignment from the control group,
+    /// and compares the buckets with the cell's state.
     fn read_registry(&mut self) {
         let Duties { registry, core, .. } = self.duties;
         let voters = core.group.status().voters;
@@ -548,13 +565,14 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// After a change of leader: customers of whom no stream has come back are gone by our fault.
+    /// Runs one round of the presence sweep after a leader change. Customers who have not
+    /// reconnected are marked as disconnected by our fault.
     fn count_customers(&mut self) {
         let view = &self.duties.core.view;
         let parts = view.with(|cell, _| cell.state().conversation_parts());
         let until = parts.min(self.next_part + PARTS_PER_ROUND);
         while self.next_part < until && self.to_count.len() < COUNT_PER_ROUND {
-            // One part for each look: entries wait for whoever reads.
+            // Read one partition per lock acquisition, because readers block the apply loop.
             let part = self.next_part;
             let believed = view.with(|cell, _| concern::believed_attached(cell, part));
             self.to_count.extend(believed);
@@ -570,7 +588,7 @@ impl<'a> Term<'a> {
     }
 }
 
-/// Resolves when this node no longer leads in `term`.
+/// Resolves when this node is no longer the leader in `term`.
 async fn passed(leadership: &mut watch::Receiver<Leadership>, term: u64) {
     loop {
         let now = *leadership.borrow_and_update();
@@ -588,7 +606,7 @@ fn gone(conversation: ConversationId) -> Command {
     })
 }
 
-/// Resolves when the applied index has moved, not before `look_at`.
+/// Resolves when the applied index has changed, but not before `poll_at`.
 async fn changed_after(applied: &mut watch::Receiver<u64>, look_at: Instant) {
     sleep_until(look_at).await;
     runtime::changed(applied).await;

@@ -1,52 +1,53 @@
-//! Which duties are due, decided from plain facts.
-//! Promise: at most one entry of each kind is under way.
-//! Not here: proposing (`run`).
+//! Pure functions that decide which leader tasks are due.
+//!
+//! At most one proposal of each kind is in flight. `run` makes the proposals.
 
 use domain::cell::version::{BUCKETS_SINCE, FIRST_VERSION, NEWEST_VERSION};
 use domain::ids::{CellTime, MachineVersion, PlanVersion};
 use mutants::{Mutant, planted};
 
-/// What the leader sees.
+/// The inputs from which the leader decides which tasks are due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Facts {
-    /// Cell time by the leader's clock.
+    /// The current cell time according to the leader's clock.
     pub(crate) now: CellTime,
-    /// The first deadline of the state.
+    /// The earliest deadline in the state.
     pub(crate) deadline: Option<CellTime>,
-    /// Matches are left.
+    /// True if the state machine has more matching to do.
     pub(crate) more_due: bool,
-    /// The plan that the cell has in force.
+    /// The routing configuration version that is active in the cell.
     pub(crate) adopted: PlanVersion,
-    /// The newest plan of the control group.
+    /// The latest routing configuration version in the control group.
     pub(crate) newest: PlanVersion,
-    /// The machine version in force.
+    /// The active state machine version.
     pub(crate) version: MachineVersion,
-    /// The newest machine version that every voter's program knows.
+    /// The newest state machine version that every voter supports.
     pub(crate) known: MachineVersion,
-    /// The cell is to hold buckets of which it does not know.
+    /// True if the cell's state does not yet reflect its assigned buckets.
     pub(crate) buckets_due: bool,
-    /// Archives hold more than has left.
+    /// True if the archives have confirmed conversations that have not been evicted from the state
+    /// yet.
     pub(crate) archived_due: bool,
 }
 
-/// Kinds of duties; one entry of each at a time.
+/// A kind of entry that the leader proposes on its own. At most one of each is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Duty {
-    /// Go on matching, ahead of other work.
+    /// Continues matching conversations to agents. It takes precedence over other tasks.
     MatchMore,
-    /// Bring the newest machine version into force that every voter's program knows.
+    /// Activates the newest state machine version that every voter supports.
     RaiseVersion,
-    /// Tell the cell which buckets it holds.
+    /// Records the cell's bucket assignment.
     HoldBuckets,
-    /// Bring the newest plan into force.
+    /// Activates the latest routing configuration.
     AdoptPlan,
-    /// Fire due deadlines.
+    /// Fires expired deadlines.
     Tick,
-    /// Let go what archives hold.
+    /// Evicts archived conversations from the state.
     Archived,
 }
 
-/// Duties that are due and not under way, in the order in which they are proposed.
+/// Returns the tasks that are due and not in flight, in the order in which to propose them.
 pub(crate) fn due(facts: Facts, under_way: &[Duty]) -> Vec<Duty> {
     let mut duties = Vec::new();
     if facts.more_due {
@@ -72,8 +73,8 @@ pub(crate) fn due(facts: Facts, under_way: &[Duty]) -> Vec<Duty> {
     duties
 }
 
-/// The newest machine version that the programs of all these nodes know, and this one; one that is
-/// not known counts as the oldest.
+/// Returns the newest state machine version that all the given nodes and this binary support. A
+/// node with an unknown version counts as supporting only the first.
 pub(crate) fn known_to_all(
     versions: impl IntoIterator<Item = Option<MachineVersion>>,
 ) -> MachineVersion {
@@ -84,23 +85,24 @@ pub(crate) fn known_to_all(
     known.unwrap_or(FIRST_VERSION).min(NEWEST_VERSION)
 }
 
-/// Milliseconds until the first deadline; `None` without one.
+/// Returns the milliseconds until the earliest deadline, or `None` if there is none.
 pub(crate) fn sleep_ms(facts: Facts) -> Option<u64> {
     facts.deadline.map(|deadline| deadline.since_ms(facts.now))
 }
 
-/// How the quorum lease of a leader stands.
+/// The state of a leader's quorum lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Quorum {
-    /// Confirmed lately.
+    /// A quorum recently confirmed the leader.
     Held,
-    /// Not confirmed for so many milliseconds: streams are told.
+    /// No quorum has confirmed the leader for `since_ms` milliseconds. Streams are notified of the
+    /// interruption.
     Lapsed { since_ms: u64 },
-    /// Not confirmed for an election time-out: streams are ended.
+    /// No quorum has confirmed the leader for an election timeout. Streams are ended.
     Lost,
 }
 
-/// Judges the quorum lease from when it was last held.
+/// Returns the state of the quorum lease, given when it was last held.
 pub(crate) fn quorum(ok: bool, last_ok_ms: u64, now_ms: u64, limit_ms: u64) -> Quorum {
     let since_ms = now_ms.saturating_sub(last_ok_ms);
     if ok {
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_goes_ahead_of_a_plan_and_a_plan_ahead_of_deadlines() {
+    fn matching_precedes_config_adoption_which_precedes_ticks() {
         let facts = Facts {
             more_due: true,
             newest: PlanVersion(4),
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_is_not_due_early_and_an_older_plan_is_never_adopted() {
+    fn future_deadline_and_older_config_are_not_due() {
         let facts = Facts {
             deadline: Some(CellTime(1_001)),
             newest: PlanVersion(2),
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_raised_when_every_voters_program_knows_it_and_never_beyond_our_own() {
+    fn version_is_raised_to_what_all_voters_and_this_binary_support() {
         let two = Some(MachineVersion(2));
         assert_eq!(known_to_all([two, two, two]), MachineVersion(2));
         assert_eq!(known_to_all([two, Some(MachineVersion(1))]), FIRST_VERSION);
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_archives_hold_is_let_go_after_everything_that_somebody_waits_for() {
+    fn eviction_is_proposed_after_latency_sensitive_tasks() {
         let facts = Facts {
             archived_due: true,
             deadline: Some(CellTime(1_000)),
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_are_told_only_under_a_version_that_knows_them() {
+    fn buckets_are_proposed_only_when_version_supports_them() {
         let facts = Facts {
             buckets_due: true,
             ..IDLE
@@ -205,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_lease_lapses_and_is_lost_after_one_election_time_out() {
+    fn quorum_lease_is_lost_after_one_election_timeout() {
         assert_eq!(quorum(true, 0, 5_000, 300), Quorum::Held);
         assert_eq!(
             quorum(false, 1_000, 1_100, 300),

@@ -1,6 +1,6 @@
-//! A floor with one cell on its leader, over a group of one that commits at once.
-//! Promise: time is the paused clock's; edges are lost when the test says so.
-//! Not here: claims.
+//! A test fixture with one cell whose leader runs on a single-node group that commits immediately.
+//!
+//! The fixture uses Tokio's paused clock, and tests control which edges are unreachable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use tokio::sync::watch;
 
 use crate::group::LocalGroup;
 
-/// The edge through which clients come.
+/// The edge through which test clients connect.
 pub const EDGE: NodeId = NodeId(2);
 
-/// Edges out of reach and sites that are not well, by hand.
+/// Unreachable edges and degraded sites, as set by the test.
 #[derive(Default)]
 pub struct Lost {
     edges: Mutex<BTreeSet<NodeId>>,
@@ -31,7 +31,7 @@ pub struct Lost {
 }
 
 impl Lost {
-    /// Takes the connection to an edge away.
+    /// Makes an edge unreachable.
     pub fn cut(&self, edge: NodeId) {
         self.edges.lock().insert(edge);
     }
@@ -52,11 +52,11 @@ impl Faults for Lost {
     }
 }
 
-/// A cell that this process leads, and what its clients do.
+/// A cell led by this process, with helpers that act as its clients.
 pub struct Floor {
     pub cell: CellHandle,
     pub group: Arc<LocalGroup>,
-    /// Edges that the leader cannot reach.
+    /// The injected edge and site faults.
     pub faults: Arc<Lost>,
     _plan: watch::Sender<Option<VersionedPlan>>,
     _stop: StopSource,
@@ -68,7 +68,7 @@ impl Floor {
         Self::with_plan(|_| {}).await
     }
 
-    /// A cell that has the sample's plan with these changes.
+    /// Starts a cell with the sample routing configuration, modified by `change`.
     pub async fn with_plan(change: impl FnOnce(&mut FloorPlan)) -> Self {
         let floor = Self::begun(|_| {}, conversation::Archives::none(), change);
         floor.group.lead(1);
@@ -76,7 +76,7 @@ impl Floor {
         floor
     }
 
-    /// Waits for the plan.
+    /// Waits until the cell has adopted the routing configuration.
     pub async fn has_a_plan(&self) {
         let planned = |floor: &Self| {
             let view = floor.cell.view();
@@ -85,12 +85,13 @@ impl Floor {
         self.until(planned).await;
     }
 
-    /// A process that begins on what `disk` leaves in the group.
+    /// Starts a node that has no leader yet. `disk` sets up the state that an earlier process left
+    /// behind.
     pub fn before_any_leader(disk: impl FnOnce(&LocalGroup)) -> Self {
         Self::begun(disk, conversation::Archives::none(), |_| {})
     }
 
-    /// A cell that has a plan, and from which conversations leave into these archives.
+    /// Starts a cell with the sample routing configuration and the given archives.
     pub async fn with_archives(archives: conversation::Archives) -> Self {
         let floor = Self::begun(|_| {}, archives, |_| {});
         floor.group.lead(1);
@@ -106,7 +107,7 @@ impl Floor {
         let (replica, view) = conversation::replica(CellId(1));
         let group = Arc::new(LocalGroup::new(replica));
         disk(&group);
-        let mut plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample has no fault");
+        let mut plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
         plan.policy.customer_commands_max = 16;
         change(&mut plan);
         let (plan, newest) = watch::channel(Some(VersionedPlan {
@@ -137,7 +138,7 @@ impl Floor {
         }
     }
 
-    /// Waits until something holds; the paused clock moves on by itself.
+    /// Waits until the condition is true. The paused clock advances automatically.
     pub async fn until(&self, holds: impl Fn(&Self) -> bool) {
         let mut look = tokio::time::interval(Duration::from_millis(1));
         for _ in 0..100_000 {
@@ -146,7 +147,7 @@ impl Floor {
                 return;
             }
         }
-        panic!("it never came to hold");
+        panic!("timed out waiting for the condition");
     }
 
     pub fn request(&self) -> RequestId {
@@ -196,19 +197,19 @@ impl Floor {
         });
         match self.cell.act(log_in).await {
             Ok(Done::LoggedIn(logged_in)) => logged_in.session,
-            other => panic!("not logged in: {other:?}"),
+            other => panic!("sign-in failed: {other:?}"),
         }
     }
 
-    /// An agent of the sample plan who may serve the queue of a conversation.
+    /// Returns an agent from the sample configuration who is eligible for the conversation's queue.
     pub fn eligible(&self, conversation: ConversationId) -> AgentId {
         self.cell.view().with(|cell, _| {
-            let queue = &cell.conversation(conversation).expect("it is open").queue;
-            let plan = cell.state().plan().expect("a plan is in force");
+            let queue = &cell.conversation(conversation).expect("the conversation is open").queue;
+            let plan = cell.state().plan().expect("a routing configuration is active");
             let requires = &plan.queues[queue].requires;
             let mut agents = cell.state().agents();
             let found = agents.find(|agent| domain::cell::capacity::is_eligible(agent, requires));
-            found.expect("somebody may serve it").name.clone()
+            found.expect("an eligible agent exists").name.clone()
         })
     }
 }

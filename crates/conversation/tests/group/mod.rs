@@ -1,6 +1,6 @@
-//! A group of one: what is proposed in the right term commits at once.
-//! Promise: the same contract as a real group, with leadership and quorum set by hand.
-//! Not here: more than one replica.
+//! A fake single-replica Raft group that immediately commits proposals made in the current term.
+//!
+//! It follows the same contract as a real group, but tests set its leadership and quorum directly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -56,27 +56,28 @@ impl LocalGroup {
         });
     }
 
-    /// Without a quorum proposals are appended and commit when it is back.
+    /// Sets whether the group has a quorum. Without one, proposals are accepted but commit only
+    /// after it is restored.
     pub fn quorum(&self, ok: bool) {
         self.quorum.send_replace(ok);
     }
 
-    /// Proposals so far, committed or not.
+    /// Returns the number of proposals received, whether or not they were committed.
     pub fn asked(&self) -> u64 {
         self.asked.load(Ordering::Acquire)
     }
 
-    /// The leaders' entries that were proposed and committed.
+    /// Returns the `LeaderStarted` entries that were proposed and committed.
     pub fn started(&self) -> Vec<LeaderStarted> {
         self.started.lock().clone()
     }
 
-    /// Keeps proposals from committing until it is let go.
+    /// Blocks or unblocks commits.
     pub fn hold(&self, held: bool) {
         self.held.send_replace(held);
     }
 
-    /// Commits an entry of another leader.
+    /// Commits an entry as if another leader had proposed it.
     pub fn inject(&self, payload: &[u8]) {
         self.commit(0, payload);
     }
@@ -95,7 +96,7 @@ impl LocalGroup {
     }
 }
 
-/// The chain of every made-up log.
+/// Returns the fake log hash at `index`.
 pub fn chain_at(index: u64) -> [u8; 16] {
     [index as u8; 16]
 }

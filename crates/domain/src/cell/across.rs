@@ -1,11 +1,16 @@
-//! Work across cells: claims of this cell on agents of others, and slots of its own agents that others hold.
-//! Promise: the numbers of claims are gapless for each pair of cells; nothing but a settle frees a slot, and what was
-//! settled stays settled, whatever comes late or twice.
-//! Not here: which cell is claimed from (the router), who sends what is due here (the leader).
+//! Cross-cell routing state: this cell's requests for agents of other cells, and the reservations
+//! that other cells hold on this cell's agents.
 //!
-//! The conversation's cell drives, the agent's cell answers. A claim is asked for until it is answered, holds while
-//! the agent's units are taken, and is settled until the other cell has said that it is. All that is to be sent
-//! follows from the state (`State::due_across`), so a new leader goes on where the last one stood.
+//! The conversation's cell drives the protocol and the agent's cell replies. A remote agent request
+//! is resent until it is answered, and stays open while the agent's capacity is reserved. Its
+//! release is then resent until the agent's cell confirms it. Every outgoing message is derived
+//! from the state (`State::pending_cross_cell_messages`), so a new leader resumes where the
+//! previous one stopped.
+//!
+//! Invariants: requests are numbered without gaps for each pair of cells. Only a release frees a
+//! reservation, and a released request stays released even if messages arrive late or twice.
+//!
+//! The `router` crate chooses which cell to send a request to, and the leader sends the messages.
 
 mod away;
 mod gone;
@@ -37,187 +42,196 @@ pub use away::{ASKED_MAX, AskAgent};
 pub use ranges::Ranges;
 pub use shared::{InCommon, Unknown};
 
-/// Claims of one cell on another that are not settled.
+/// Maximum number of open remote agent requests from one cell to another.
 pub const CLAIMS_MAX: usize = 4_096;
-/// Ranges of settled numbers that are kept for one cell: its live claims part them.
+/// Maximum number of ranges of released request numbers stored per cell. Only open requests
+/// separate the ranges, so there is at most one more range than open requests.
 pub const RANGES_MAX: usize = CLAIMS_MAX + 1;
 
-/// Claims of one cell that wait in the line of one queue in another at a time, or in one agent's own: the heads of a long line
-/// are enough.
+/// Maximum number of requests from one cell that may wait in one queue, or in one agent's personal
+/// queue, of another cell. Sharing the head of a long queue is enough.
 pub const IN_LINE_MAX: usize = 4;
-/// Who waits in the line of another cell gets nobody there once that cell has not been asked for so long, in milliseconds:
-/// nobody would answer for the units.
+/// Time in milliseconds after which a queued remote request that was not refreshed is no longer
+/// matched. The requesting cell may be down, and would then never release the reserved capacity.
 pub const IN_LINE_HEARD_MS: u64 = 30_000;
 
-/// What a cell knows of work that it shares with others.
+/// The state of the work that a cell shares with other cells.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Across {
-    /// Claims on agents of other cells, by the agents' cell.
+    /// This cell's requests for remote agents, keyed by the agents' cell.
     pub claims: BTreeMap<CellId, ClaimsOn>,
-    /// Slots of agents of this cell, by the cell of the conversations that hold them.
+    /// Reservations on this cell's agents, keyed by the cell that holds them.
     pub slots: BTreeMap<CellId, SlotsFor>,
-    /// Agents of other cells who are asked for, have or keep a conversation of this cell.
+    /// Remote agents who are offered, are handling or have put on hold a conversation of this cell,
+    /// keyed by the conversation's log index.
     pub guests: BTreeMap<LogIndex, Guest>,
 }
 
-/// Claims on the agents of one other cell.
+/// This cell's remote agent requests to one other cell.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClaimsOn {
-    /// The number of the last claim.
+    /// The number of the most recent request.
     pub last: u64,
-    /// Claims that are not settled, by number.
+    /// The requests that have not been released yet, keyed by number.
     pub live: BTreeMap<u64, Claim>,
 }
 
-/// One claim.
+/// A request to another cell for an agent to handle a conversation of this cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// The conversation for which an agent is wanted.
+    /// The log index of the conversation that needs an agent.
     pub conversation: LogIndex,
-    /// Since when.
+    /// The time at which the request was made.
     pub since: CellTime,
-    /// How far it is.
+    /// The current stage of the request.
     pub stage: Stage,
 }
 
-/// How far a claim is.
+/// The stage of a remote agent request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stage {
-    /// The agent's cell is asked for a slot.
+    /// The request is waiting for the agent's cell to reserve an agent.
     Asked {
-        /// The one agent who is asked, as the conversation is kept for that agent; `None` asks for any who may serve it.
+        /// The specific agent that the conversation is waiting for, or `None` for any eligible
+        /// agent.
         only: Option<AgentId>,
-        /// Where nobody is free it waits in the line of that cell.
+        /// Whether the request waits in the other cell's queue if no agent is available.
         in_line: bool,
-        /// Why that cell, for the receipt of the offer that comes of it.
+        /// Why that cell was selected. Copied into the routing decision of the resulting offer.
         choice: Option<Arc<Choice>>,
     },
-    /// An agent's units are taken for it.
+    /// The agent's cell has reserved capacity for the request.
     Held,
-    /// The agent's cell is told that the units are free.
+    /// The reservation is no longer needed, and the agent's cell has not confirmed the release yet.
     Settling(SlotEnd),
 }
 
-/// How the use of a slot ended, for the agent's record.
+/// How a reservation ended. The agent's cell uses this to update the agent's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SlotEnd {
-    /// Nothing came of it, and nobody is to blame.
+    /// The reservation was not used, through no fault of the agent.
     Released,
-    /// The agent let the offer lapse.
+    /// The agent let the offer expire.
     Missed,
-    /// The agent answered, or did the work.
+    /// The agent responded to the offer or worked on the conversation.
     Answered {
-        /// A conversation was handled: idle time begins.
+        /// Whether the agent handled the conversation, which restarts their idle time.
         handled: bool,
     },
 }
 
-/// An agent of another cell beside a conversation of this one.
+/// An agent of another cell who is involved in a conversation of this cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guest {
-    /// The agent's cell.
+    /// The cell that the agent belongs to.
     pub cell: CellId,
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The login for which the slot was given.
+    /// The agent session for which the reservation was made.
     pub session: Session,
-    /// The claim that holds the agent's units; `None` while on hold.
+    /// The number of the request that reserves the agent's capacity, or `None` while the
+    /// conversation is on hold.
     pub claim: Option<u64>,
 }
 
-/// Slots of this cell's agents that one other cell holds.
+/// The reservations that one other cell holds on this cell's agents.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SlotsFor {
-    /// Every number below was settled.
+    /// Every request with a number lower than this has been released.
     pub settled_below: u64,
-    /// Taken slots, by number.
+    /// The active reservations, keyed by request number.
     pub live: BTreeMap<u64, Slot>,
-    /// Numbers from `settled_below` on that were refused or settled.
+    /// The request numbers at or above `released_below` that were refused or released.
     pub settled: Ranges,
-    /// Claims that wait for an agent in the lines of this cell, by number.
+    /// The requests that wait for an agent in this cell's queues, keyed by number.
     pub in_line: BTreeMap<u64, InLine>,
 }
 
-/// A conversation of another cell that waits for an agent of this one.
+/// A conversation of another cell that waits in a queue of this cell for an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InLine {
-    /// The conversation.
+    /// The ID of the waiting conversation.
     pub conversation: ConversationId,
-    /// Its queue.
+    /// The conversation's queue.
     pub queue: QueueId,
-    /// Its channel.
+    /// The conversation's channel.
     pub channel: ChannelId,
-    /// The floor plan of this cell by whose requirements it stands there.
+    /// The version of this cell's routing configuration whose requirements apply to the request.
     pub plan: PlanVersion,
-    /// How many steps of its queue's widening hold for it.
+    /// The number of overflow steps that apply to the conversation.
     pub widened: u8,
-    /// Where alone it may be served.
+    /// The sites whose agents may serve the conversation.
     pub residency: Residency,
-    /// The agent in whose own line it waits; `None` waits for any who may serve it.
+    /// The agent in whose personal queue the request waits, or `None` for any eligible agent.
     pub only: Option<AgentId>,
-    /// Agents who are not to be asked.
+    /// Agents who must not be offered the conversation.
     pub passed_over: Vec<AgentId>,
-    /// Its place; the index is that of the entry that gave it.
+    /// The request's sort key in the queue. Its index is that of the log entry that queued the
+    /// request.
     pub key: LineKey,
-    /// When it was asked for last, by this cell's time; what is younger than half of `IN_LINE_HEARD_MS` is not logged.
+    /// When the other cell last refreshed the request, in this cell's time. A refresh within half
+    /// of `QUEUED_REQUEST_TTL_MS` is not written to the log.
     pub heard_at: CellTime,
 }
 
-/// Units of an agent that are taken for a conversation of another cell.
+/// Capacity of a local agent that is reserved for a conversation of another cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slot {
-    /// Whose units.
+    /// The agent whose capacity is reserved.
     pub agent: AgentId,
-    /// The login when they were taken.
+    /// The agent's session at the time of the reservation.
     pub session: Session,
-    /// For which conversation.
+    /// The conversation for which the capacity is reserved.
     pub conversation: ConversationId,
-    /// Its queue: the rules for an offer that is missed.
+    /// The conversation's queue, whose rules apply if the agent misses the offer.
     pub queue: QueueId,
-    /// Its channel.
+    /// The conversation's channel.
     pub channel: ChannelId,
-    /// How many units.
+    /// The number of capacity units reserved.
     pub units: u32,
-    /// Since when, by this cell's time.
+    /// When the reservation was made, in this cell's time.
     pub since: CellTime,
-    /// Who else was looked at here.
+    /// The other agents of this cell that were considered.
     pub others: Arc<Others>,
 }
 
-/// What a conversation needs of an agent in another cell.
+/// The criteria that a remote agent must meet to serve a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Needs {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Its queue, whose requirements hold.
+    /// The conversation's queue, which defines the agent requirements.
     pub queue: QueueId,
-    /// Its channel, which says what it costs.
+    /// The conversation's channel, which determines how many capacity units it takes.
     pub channel: ChannelId,
-    /// The floor plan by which it stands in its line.
+    /// The routing configuration version under which the conversation is queued.
     pub plan: PlanVersion,
-    /// How many steps of its queue's widening hold for it.
+    /// The number of overflow steps that apply to the conversation.
     pub widened: u8,
-    /// Where alone it may be served, by that plan: the agents' cell need not know it.
+    /// The sites whose agents may serve the conversation. Sent explicitly because the agent's cell
+    /// may not have that configuration version.
     pub residency: Residency,
-    /// Who is asked.
+    /// Which agents may be reserved.
     pub who: Who,
-    /// Who had it before, and is asked first of all who are free.
+    /// The conversation's previous agent, who is preferred over other available agents.
     pub prefer: Option<AgentId>,
-    /// Agents who are not to be asked, at most 16.
+    /// Agents who must not be offered the conversation, at most 16.
     pub passed_over: Vec<AgentId>,
-    /// Its place in the line of that cell, if it is to wait there where nobody is free.
+    /// The conversation's priority in the other cell's queue, if it should wait there when no agent
+    /// is available.
     pub place: Option<Place>,
-    /// So long is the wait at home likely to be, in milliseconds: nobody is asked who costs more. `None` asks for nothing.
+    /// The estimated wait in the conversation's own cell, in milliseconds. Agents with a higher
+    /// routing cost are not reserved. `None` means no limit.
     pub worth_ms: Option<u64>,
 }
 
 impl Needs {
-    /// What kind of work it is.
+    /// Returns the kind of work that is requested.
     pub(crate) fn kind(&self) -> KindOfWork<'_> {
         (&self.queue, &self.channel, self.widened, &self.residency)
     }
 
-    /// How much an agent may cost.
+    /// Returns the highest routing cost that is acceptable for an agent.
     pub(crate) fn worth(&self) -> Worth {
         match self.place {
             Some(place) => Worth::InLine(place.waited_ms),
@@ -225,7 +239,7 @@ impl Needs {
         }
     }
 
-    /// The agent in whose own line it is to wait.
+    /// Returns the agent in whose personal queue the request should wait, if any.
     pub(crate) fn only(&self) -> Option<&AgentId> {
         match &self.who {
             Who::Named(agent) => Some(agent),
@@ -234,52 +248,55 @@ impl Needs {
     }
 }
 
-/// What decides a place in the line of another cell.
+/// The values that determine a conversation's position in another cell's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
-    /// Its class.
+    /// The conversation's priority class.
     pub urgency: Urgency,
-    /// How long it has waited, with its boost, in milliseconds. The router takes off what it costs to be served elsewhere.
+    /// The time waited plus the boost, in milliseconds. The router subtracts the cost of being
+    /// served remotely.
     pub waited_ms: u64,
 }
 
-/// Who is asked for a conversation.
+/// Selects which agents may be reserved for a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Who {
-    /// Any agent who is free for it.
+    /// Any available, eligible agent.
     Anybody,
-    /// This agent, for whom it waits.
+    /// The specific agent that the conversation is waiting for.
     Named(AgentId),
-    /// This agent, who takes up again what that agent holds.
+    /// The agent who owns the conversation and is resuming it from hold.
     Owner(AgentId),
 }
 
-/// What an agent's cell answered to a claim.
+/// The reply of the agent's cell to a remote agent request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClaimAnswer {
-    /// Units are taken for it.
+    /// Capacity was reserved for the request.
     Reserved {
-        /// Of whom.
+        /// The reserved agent.
         agent: AgentId,
-        /// The login.
+        /// The agent's current session.
         session: Session,
-        /// How many.
+        /// The number of capacity units reserved.
         units: u32,
-        /// Who else was looked at there.
+        /// The other agents that the cell considered.
         others: Arc<Others>,
     },
-    /// Nobody is free for it; the claim is settled.
+    /// No agent is available. The request counts as released.
     NobodyFree,
-    /// The agent for whom it waits, or who has it on hold, is not there to be free: logged out or lost; the claim is settled.
+    /// The requested agent is signed out or lost, so waiting would not help. The request counts as
+    /// released.
     NotThere,
-    /// It was settled before.
+    /// The request was already released.
     Settled,
-    /// Nobody is free: it waits in the line there, and is asked for again. Nothing is logged for it.
+    /// No agent is available, and the request waits in the other cell's queue. The requesting cell
+    /// logs nothing and sends the request again.
     InLine,
 }
 
 impl Slot {
-    /// What the cell that asked for it is told.
+    /// Returns the reply to send to the requesting cell.
     pub(crate) fn answer(&self) -> ClaimAnswer {
         ClaimAnswer::Reserved {
             agent: self.agent.clone(),
@@ -302,7 +319,7 @@ impl InLine {
         }
     }
 
-    /// Whether a claim that is asked for again still wants the same.
+    /// Returns true if a repeated request has the same criteria as this queued one.
     pub(crate) fn is_for(&self, needs: &Needs) -> bool {
         let urgency = needs.place.map(|place| place.urgency);
         (self.conversation, &self.queue, self.widened)
@@ -313,27 +330,29 @@ impl InLine {
             && self.passed_over == needs.passed_over
     }
 
-    /// Whether the cell that wants an agent was heard so lately, in milliseconds.
+    /// Returns true if the requesting cell refreshed the request within the last `within_ms`
+    /// milliseconds.
     pub(crate) fn is_heard(&self, now: CellTime, within_ms: u64) -> bool {
         now.since_ms(self.heard_at) <= within_ms
     }
 }
 
-/// Something that is due to another cell.
+/// A message that this cell needs to send to another cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Due {
-    /// To the agent's cell: an agent is wanted.
+    /// Requests an agent. Sent to the agent's cell.
     Reserve(Reserve),
-    /// To the agent's cell: the units are free.
+    /// Releases a reservation. Sent to the agent's cell.
     Settle(Settle),
-    /// To the conversation's cell: the agent is away.
+    /// Reports that a reserved agent is absent. Sent to the conversation's cell.
     Away(CellId, AgentAway),
-    /// To the agents' cell: are those there for whom work is on hold here?
+    /// Queries the presence of agents who have conversations on hold here. Sent to the agents'
+    /// cell.
     Ask(CellId, Vec<AskAgent>),
 }
 
 impl ClaimsOn {
-    /// Every claim with a lower number is settled.
+    /// Returns the number below which every request has been released.
     pub fn settled_below(&self) -> u64 {
         let lowest = self.live.keys().next().copied();
         lowest.unwrap_or(self.last.saturating_add(1))
@@ -341,24 +360,24 @@ impl ClaimsOn {
 }
 
 impl SlotsFor {
-    /// Whether a number was refused or settled.
+    /// Returns true if request number `n` was refused or released.
     pub fn is_settled(&self, n: u64) -> bool {
         n < self.settled_below || self.settled.contains(n)
     }
 }
 
 impl Across {
-    /// A claim that is not settled.
+    /// Returns the open remote agent request with this ID, if any.
     pub fn claim(&self, offer: OfferId) -> Option<&Claim> {
         self.claims.get(&offer.agent_cell)?.live.get(&offer.n)
     }
 
-    /// A slot that is taken.
+    /// Returns the active reservation with this ID, if any.
     pub fn slot(&self, offer: OfferId) -> Option<&Slot> {
         self.slots.get(&offer.cell)?.live.get(&offer.n)
     }
 
-    /// All claims of other cells that wait in the lines of this one.
+    /// Returns all requests of other cells that wait in this cell's queues.
     pub(crate) fn all_in_line(
         &self,
         agent_cell: CellId,
@@ -366,7 +385,8 @@ impl Across {
         self.by_claim(agent_cell, |of_cell| &of_cell.in_line)
     }
 
-    /// What is kept for the claims of other cells, with the claim of each.
+    /// Iterates over one of the per-cell maps of inbound requests, pairing each value with its
+    /// request ID.
     fn by_claim<'a, T: 'a>(
         &'a self,
         agent_cell: CellId,
@@ -384,7 +404,7 @@ impl Across {
         })
     }
 
-    /// All claims that are not settled.
+    /// Returns all of this cell's open remote agent requests.
     pub fn all_claims(&self, cell: CellId) -> impl Iterator<Item = (OfferId, &Claim)> {
         self.claims.iter().flat_map(move |(agent_cell, of_cell)| {
             of_cell.live.iter().map(move |(n, claim)| {
@@ -398,14 +418,14 @@ impl Across {
         })
     }
 
-    /// All slots that are taken.
+    /// Returns all active reservations on this cell's agents.
     pub fn all_slots(&self, agent_cell: CellId) -> impl Iterator<Item = (OfferId, &Slot)> {
         self.by_claim(agent_cell, |of_cell| &of_cell.live)
     }
 }
 
 impl State {
-    /// Work that is shared with other cells.
+    /// Returns the state of the work shared with other cells.
     pub fn across(&self) -> &Across {
         &self.across
     }
@@ -414,19 +434,20 @@ impl State {
         Arc::make_mut(&mut self.across)
     }
 
-    /// Cells whose conversations hold units of an agent of this one.
+    /// Returns the cells that hold a reservation on a local agent.
     pub fn cells_with_slots_of(&self, agent: &AgentId) -> BTreeSet<CellId> {
         let index = self.derived.agents.get(agent);
         let slots = index.into_iter().flat_map(|index| &index.slots);
         slots.map(|offer| offer.cell).collect()
     }
 
-    /// The agent of another cell beside a conversation.
+    /// Returns the remote agent involved in a conversation, if any.
     pub(crate) fn guest(&self, index: LogIndex) -> Option<&Guest> {
         self.across.guests.get(&index)
     }
 
-    /// The same for a record that may be the next episode, opened in this very step.
+    /// Like `remote_agent`, but also works for a continuation conversation that the current log
+    /// entry opened.
     pub(crate) fn guest_of(&self, conversation: &Conversation) -> Option<&Guest> {
         let index = conversation.id.index;
         let before = conversation.previous.filter(|_| index == self.meta.applied);
@@ -434,7 +455,7 @@ impl State {
         self.guest(index).or_else(of_episode_before)
     }
 
-    /// The claim through which a conversation holds units of an agent of another cell.
+    /// Returns the ID of the request that reserves a remote agent's capacity for a conversation.
     pub(crate) fn held_claim(&self, conversation: &Conversation) -> Option<OfferId> {
         let guest = self.guest_of(conversation)?;
         Some(OfferId {
@@ -444,8 +465,10 @@ impl State {
         })
     }
 
-    /// Whether an agent acts here with a login in another cell. What is on hold is still the agent's after a later one, as in
-    /// the own cell: a login has a higher number than those before it.
+    /// Returns true if `session` is a valid session of a remote agent for a conversation here.
+    ///
+    /// As with local agents, a conversation on hold still belongs to the agent after they sign in
+    /// again. A later session always has a higher number.
     pub(crate) fn is_guest_session(&self, agent: &AgentId, session: Session) -> bool {
         let index = self.derived.agents.get(agent);
         let mut held = index.into_iter().flat_map(|found| &found.conversations);
@@ -458,8 +481,8 @@ impl State {
         })
     }
 
-    /// Whether an agent of another cell may be asked for a conversation: it waits, and nobody is asked yet, or it only waits
-    /// in the line of another cell.
+    /// Returns true if a remote agent may be requested for a conversation. The conversation must be
+    /// waiting, and have either no pending request or only one that is queued in another cell.
     pub fn may_claim(&self, conversation: &Conversation) -> bool {
         let is_asked =
             self.is_claimed(conversation.id.index) && !self.is_in_line_elsewhere(conversation);
@@ -467,24 +490,25 @@ impl State {
             && (!is_asked || planted(Mutant::ClaimedTwice))
     }
 
-    /// Whether a conversation waits in the line of another cell, or is to.
+    /// Returns true if a conversation waits, or is about to wait, in another cell's queue.
     pub fn is_in_line_elsewhere(&self, conversation: &Conversation) -> bool {
         self.claim_in_line(conversation).is_some()
     }
 
-    /// The claim through which a conversation waits in the line of another cell.
+    /// Returns the ID of the request through which a conversation waits in another cell's queue.
     pub(crate) fn claim_in_line(&self, conversation: &Conversation) -> Option<OfferId> {
         let offer = *self.derived.asked.get(&conversation.id.index)?;
         let stage = &self.across.claim(offer)?.stage;
         matches!(stage, Stage::Asked { in_line: true, .. }).then_some(offer)
     }
 
-    /// Whether a claim for a conversation is asked for.
+    /// Returns true if a conversation has a pending remote agent request.
     pub(crate) fn is_claimed(&self, index: LogIndex) -> bool {
         self.derived.asked.contains_key(&index)
     }
 
-    /// Whether what a claim was made for still holds.
+    /// Returns true if a conversation still needs the agent `only`, or any agent if `only` is
+    /// `None`.
     pub(crate) fn is_claimable(&self, conversation: &Conversation, only: Option<&AgentId>) -> bool {
         let guest = self.guest(conversation.id.index);
         match (&conversation.phase, only) {
@@ -500,8 +524,10 @@ impl State {
         }
     }
 
-    /// Everything that other cells are to be told, in a fixed order, at a time that no entry needs to have brought. It stays
-    /// due until an entry says that it was answered.
+    /// Returns all messages to send to other cells, in a deterministic order.
+    ///
+    /// `now` may be later than the time of the last log entry. A message stays pending until a log
+    /// entry records its reply.
     pub fn due_across(&self, now: CellTime) -> Vec<Due> {
         let mut due = Vec::new();
         for offer in &self.derived.due {
@@ -526,8 +552,8 @@ impl State {
         due
     }
 
-    /// What is answered to a claim for which a slot is taken, or that waits for one and still wants the same: nothing new is
-    /// to be logged for it.
+    /// Returns the reply to a repeated request if it needs no new log entry: the request already
+    /// has a reservation, or is already queued with the same criteria.
     pub fn answered_claim(&self, asked: &Reserve, now: CellTime) -> Option<ClaimAnswer> {
         if let Some(slot) = self.across.slot(asked.offer) {
             return slot.is_for(&asked.needs).then(|| slot.answer());
@@ -540,8 +566,10 @@ impl State {
         stands.then_some(ClaimAnswer::InLine)
     }
 
-    /// Whether somebody of this cell is there who may serve what a claim wants, now or after other work. Who waits for one
-    /// agent alone does so while that agent is there, as in the own cell.
+    /// Returns true if a local agent could serve the request now or after finishing other work.
+    ///
+    /// As with local conversations, a request for a specific agent waits only while that agent is
+    /// present.
     pub(crate) fn may_come_free(&self, needs: &Needs) -> bool {
         if let Some(name) = needs.only() {
             let agent = self.agents.get(name);

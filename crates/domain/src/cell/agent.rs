@@ -1,6 +1,7 @@
-//! An agent's record: login, what the agent chose, whether the client is alive, pauses.
-//! Promise: a plain value; units in use are derived from the conversations, never stored here.
-//! Not here: eligibility and free units (`capacity`).
+//! The agent record: session, status, presence, shift and missed-offer backoff.
+//!
+//! The record is a plain value. Capacity in use is derived from the agent's conversations and is
+//! never stored here. See `capacity` for eligibility and free capacity.
 
 use std::sync::Arc;
 
@@ -14,149 +15,166 @@ use crate::ids::{
 };
 use crate::plan::AgentPlan;
 
-/// Devices of one session: a desk, a phone, a spare and some that were never logged out. The oldest leaves.
+/// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
+/// never signed out. The oldest device is evicted first.
 pub const DEVICES_MAX: usize = 8;
 
-/// One agent.
+/// The stored state of one agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Agent {
-    /// The name.
+    /// The ID of the agent.
     pub name: AgentId,
-    /// The profile of the newest plan that has this agent, in the group into which a supervisor has put the agent.
+    /// The agent's profile from the newest routing configuration that lists them, with any
+    /// supervisor reassignment applied.
     pub profile: Arc<AgentPlan>,
-    /// The supervisor who has done that, until the login ends or the next plan comes into force.
+    /// The supervisor's reassignment, if any. It lasts until the session ends or the next routing
+    /// configuration is activated.
     pub moved: Option<Box<Moved>>,
-    /// The newest plan lacks this agent: no new work; the record goes when the work has ended.
+    /// Whether the agent was removed from the routing configuration. A retired agent gets no new
+    /// work, and the record is deleted when their current work ends.
     pub retired: bool,
-    /// The login in force, `None` when logged out.
+    /// The current session, or `None` if the agent is signed out.
     pub session: Option<Session>,
-    /// When that login began.
+    /// When the current session started.
     pub session_since: CellTime,
-    /// Devices of the session, oldest first.
+    /// The devices in the session, oldest first.
     pub devices: Vec<DeviceId>,
-    /// The site of the edge that took the last login.
+    /// The site of the edge that handled the last sign-in.
     pub site: SiteId,
-    /// What the agent chose.
+    /// The agent's current status.
     pub intent: Intent,
-    /// What becomes the intent when the present work has ended.
+    /// The status that takes effect when the agent's current work ends.
     pub next: Option<Intent>,
-    /// Since when the intent holds.
+    /// When the current status was set.
     pub intent_since: CellTime,
-    /// The supervisor who set the intent; `None` where the agent chose it.
+    /// The supervisor override that set the status, or `None` if the agent chose it.
     pub set_by: Option<Box<SetBy>>,
-    /// Whether the client is alive; `Gone` when logged out.
+    /// The liveness of the agent's client. `Gone` when the agent is signed out.
     pub lease: LeaseState,
-    /// Since when.
+    /// When `lease` last changed.
     pub lease_since: CellTime,
-    /// Since when the client has been silent, while the lease is not `Alive`.
+    /// When the client stopped responding. Only meaningful while the lease is not `Alive`.
     pub silent_since: CellTime,
-    /// End of the last conversation that the agent handled; the first login until there is one.
+    /// When the agent last finished handling a conversation, or their first sign-in if they have
+    /// handled none.
     pub idle_since: CellTime,
-    /// The last entry in which the agent was asked for a conversation, 0 for none.
+    /// The log index of the last offer to the agent, or 0 if there was none.
     pub asked_at: LogIndex,
-    /// Conversations handled since the record exists.
+    /// The number of conversations handled since the record was created.
     pub handled: u64,
-    /// How long the agent has worked on conversations of this cell, after-contact work included, in milliseconds. Another cell
-    /// counts what it had the agent do.
+    /// Total handle time on this cell's conversations, including wrap-up, in milliseconds. Work for
+    /// another cell is counted by that cell.
     pub worked_ms: u64,
-    /// How busy the agent was on the last days of a login in this cell, oldest first.
+    /// The agent's occupancy on the most recent days on which they were signed in to this cell,
+    /// oldest first.
     pub busy: Vec<BusyDay>,
-    /// Of an outsourcer whose contract counts by the hour: what was handled within the last one, oldest first.
+    /// Conversations handled in the last hour, by minute, oldest first. Only tracked for outsourced
+    /// agents whose contract has an hourly limit.
     pub lately: Vec<HandledMinute>,
-    /// Has just logged in and is offered one conversation after another: no offer before this time, 0 where one may
-    /// come; `None` once the load is that of the others.
+    /// Login ramp-up, which spaces out offers after sign-in. Holds the earliest time of the next
+    /// offer, or 0 if an offer is allowed now. `None` once the agent's load has caught up with that
+    /// of other agents.
     pub ramp: Option<CellTime>,
-    /// Where the agent's shift stands, by the clock of most nodes.
+    /// The state of the agent's shift, according to the clocks of a majority of nodes.
     pub shift: Shift,
-    /// Queues whose work would hardly end within the shift; that of others still comes, though it stands in the same line.
+    /// Queues whose conversations would probably not finish before the shift ends. The agent still
+    /// gets work from other queues, even in the same routing class.
     pub too_long: Vec<QueueId>,
-    /// Pauses per channel; only channels on which an offer was missed.
+    /// Missed-offer backoff state, for each channel on which the agent has missed an offer.
     pub channels: Vec<ChannelPause>,
-    /// Answers given within ten minutes.
+    /// Idempotency records for the agent's requests of the last ten minutes.
     pub requests: Vec<Remembered>,
-    /// The time under which the agent stands in the deadline index.
+    /// The time of the agent's entry in the deadline index, if any.
     pub deadline: Option<CellTime>,
-    /// The last seat in this cell, once the agent belongs to another one: only a later one lets in again.
+    /// The agent's last placement in this cell, set when they move to another cell. Signing in here
+    /// again requires a newer placement.
     pub left_seat: Option<LogIndex>,
 }
 
-/// Where an agent's shift stands.
+/// The state of an agent's shift.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shift {
-    /// There is time for one more conversation of some queue at least, or no shift binds the agent.
+    /// The agent has time for another conversation from at least one queue, or has no shift
+    /// schedule.
     On,
-    /// The present work may go on, and no other begins: it would hardly end in time.
+    /// The shift ends soon. Current work continues, but the agent gets no new work because it would
+    /// probably not finish in time.
     Ending,
-    /// Over, or not begun yet: whatever the agent has is handed over.
+    /// The shift has ended or has not started. The agent's conversations are handed over.
     Over,
 }
 
-/// What an agent who is logged in does for those who wait.
+/// Whether a signed-in agent is available to serve queues, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attendance {
-    /// Takes work, now or after the present work.
+    /// The agent accepts work, now or after their current work.
     Ready,
-    /// Has chosen to take none, or none after the present work; or a supervisor has set it.
+    /// The agent's status is not ready, now or after their current work. The agent or a supervisor
+    /// may have set it.
     NotReady,
-    /// Is asked for nothing on a channel after missed offers, until the agent acts.
+    /// The agent missed too many offers on a channel (RONA) and gets none there until their next
+    /// action.
     NotResponding,
-    /// The client is silent.
+    /// The agent's client has stopped responding.
     Silent,
-    /// The shift is over or leaves no time for more, or the floor plan lacks the agent.
+    /// The shift is over or about to end, or the agent was removed from the routing configuration.
     OffShift,
 }
 
-/// An agent in another group than the floor plan says.
+/// A supervisor's temporary override of an agent's configured team, pool or skills.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moved {
-    /// The plan that was in force.
+    /// The routing configuration version that was active when the override was made.
     pub plan: PlanVersion,
-    /// The group.
+    /// The overriding team, pool and skills.
     pub group: Group,
-    /// The supervisor who put the agent there.
+    /// The supervisor who made the override.
     pub staff: StaffId,
-    /// Why, at most 1 KiB.
+    /// The supervisor's reason, at most 1 KiB.
     pub why: Box<str>,
 }
 
-/// A supervisor's hand on an agent's intent.
+/// A supervisor's override of an agent's status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetBy {
-    /// Who.
+    /// The supervisor who set the status.
     pub staff: StaffId,
-    /// Why, at most 1 KiB.
+    /// The supervisor's reason, at most 1 KiB.
     pub why: Box<str>,
-    /// What the agent had chosen before: a supervisor's ready never goes beyond it.
+    /// The status that the agent chose before the override. A supervisor cannot make an agent ready
+    /// who chose not to be.
     pub chosen: Intent,
-    /// What the agent had chosen for after the present work. It becomes `chosen` when that work has ended, and
-    /// is what comes next again when the supervisor takes back what was set.
+    /// The status that the agent chose for after their current work. It replaces `chosen` when that
+    /// work ends, or becomes the agent's next status again if the supervisor lifts the override.
     pub next: Option<Intent>,
 }
 
-/// What missed offers on one channel have led to.
+/// An agent's missed-offer backoff state on one channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChannelPause {
-    /// The channel.
+    /// The channel on which offers were missed.
     pub channel: ChannelId,
-    /// Offers missed in a row.
+    /// The number of consecutive missed offers.
     pub misses: u32,
-    /// The last pause, in milliseconds; the next is twice as long.
+    /// The length of the last backoff, in milliseconds. The next one is twice as long.
     pub pause_ms: u64,
-    /// When the last miss was counted: an offer made before it was missed by the same absence.
+    /// When the last miss was counted. Offers made before this time belong to the same absence and
+    /// are not counted again.
     pub missed_at: CellTime,
-    /// No offers on the channel before this time.
+    /// The agent gets no offers on the channel before this time.
     pub until: CellTime,
-    /// No offers on the channel until the agent acts again.
+    /// Whether offers on the channel are suspended until the agent's next action (RONA).
     pub not_responding: bool,
 }
 
 impl Agent {
-    /// Whether the shift is over: nothing begins, goes on or waits until the next one.
+    /// Returns true if the agent's shift is over. No work starts, continues or waits for them until
+    /// their next shift.
     pub fn is_off(&self) -> bool {
         self.shift == Shift::Over
     }
 
-    /// A record for a profile that no login has used yet.
+    /// Creates the record for an agent who has never signed in.
     pub fn new(name: AgentId, profile: Arc<AgentPlan>) -> Self {
         let site = profile.site.clone();
         Self {
@@ -193,7 +211,7 @@ impl Agent {
         }
     }
 
-    /// Takes over what the agent chose, or what a supervisor set.
+    /// Sets the agent's status. `status_override` is present if a supervisor set it.
     pub(crate) fn choose(&mut self, intent: Intent, mut set_by: Option<Box<SetBy>>, now: CellTime) {
         if self.intent != intent {
             self.intent = intent;
@@ -206,13 +224,14 @@ impl Agent {
         self.set_by = set_by;
     }
 
-    /// Whether something was chosen for after the present work.
+    /// Returns true if the agent has chosen a status for after their current work.
     pub(crate) fn has_next(&self) -> bool {
         let beneath = self.set_by.as_ref().is_some_and(|by| by.next.is_some());
         self.next.is_some() || beneath
     }
 
-    /// The present work has ended: what was chosen for after it holds, beneath what a supervisor has set.
+    /// Applies the status that the agent chose for after their current work. A supervisor override
+    /// still takes precedence.
     pub(crate) fn end_of_work(&mut self, now: CellTime) {
         if let Some(next) = self.next.take() {
             self.choose(next, None, now);
@@ -223,12 +242,13 @@ impl Agent {
         }
     }
 
-    /// Whether missed offers have led to silence on a channel, until the agent acts again.
+    /// Returns true if offers are suspended on any channel because the agent missed too many.
     pub fn is_not_responding(&self) -> bool {
         self.channels.iter().any(|pause| pause.not_responding)
     }
 
-    /// Whether the agent takes work, busy or not, and if not why; `None` for one who is not logged in.
+    /// Returns the agent's availability regardless of current load, or `None` if they are signed
+    /// out.
     pub fn attendance(&self) -> Option<Attendance> {
         self.session?;
         Some(match self.lease {
@@ -240,37 +260,39 @@ impl Agent {
         })
     }
 
-    /// Whether the agent is logged in and on a shift with time for more work, or bound by none.
+    /// Returns true if the agent is signed in, is not retired, and has time left in their shift (or
+    /// has no shift schedule).
     pub fn is_at_work(&self) -> bool {
         self.session.is_some() && !self.retired && self.shift == Shift::On
     }
 
-    /// Whether the agent is at work and the client was heard of late.
+    /// Returns true if the agent is on duty and their client has responded recently.
     pub fn is_present(&self) -> bool {
         self.is_at_work() && matches!(self.lease, LeaseState::Alive | LeaseState::Suspect)
     }
 
-    /// Whether the agent serves, busy or not: work may wait for a free moment.
+    /// Returns true if the agent is present and ready, even if currently busy, so that
+    /// conversations may wait for them.
     pub fn takes_work(&self) -> bool {
         self.is_present() && self.wants_work()
     }
 
-    /// Whether the agent is logged in and the client is alive.
+    /// Returns true if the agent is signed in and their client is alive.
     pub fn is_reachable(&self) -> bool {
         self.session.is_some() && self.lease == LeaseState::Alive
     }
 
-    /// Whether the agent wants work now and after the present work.
+    /// Returns true if the agent's status is ready, both now and after their current work.
     pub fn wants_work(&self) -> bool {
         self.intent == Intent::Ready && !matches!(self.next, Some(Intent::NotReady { .. }))
     }
 
-    /// Whether work of a queue would end within the shift.
+    /// Returns true if a conversation from `queue` would finish before the agent's shift ends.
     pub fn has_time_for(&self, queue: &QueueId) -> bool {
         !self.too_long.contains(queue)
     }
 
-    /// The pause on a channel, if one was ever missed.
+    /// Returns the backoff state for a channel, if the agent has missed an offer on it.
     pub fn pause(&self, channel: &ChannelId) -> Option<&ChannelPause> {
         self.channels.iter().find(|pause| pause.channel == *channel)
     }

@@ -1,6 +1,9 @@
-//! Applying one entry: micro-steps, each caught alone, then matching.
-//! Promise: a defect in one step harms its subject and nothing else, on every replica alike.
-//! Not here: the rules (`decide`), the changes (`evolve`).
+//! Applies one log entry to a cell: runs the command in small isolated steps, then matches
+//! conversations to agents.
+//!
+//! A panic while deciding a step is caught and affects only the conversation or agent that the step
+//! concerns, identically on every replica. The business rules are in `decide`, and the state
+//! changes are in `evolve`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -21,29 +24,31 @@ use super::reply::{Done, Reply, Ticked};
 use super::state::{PLANS_MAX, State};
 use crate::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex, PlanVersion};
 
-/// A refusal after a defect asks to come back after this long: somebody has to look first.
+/// Retry delay in milliseconds for a command that was refused because of a defect. It is long
+/// because an operator has to investigate first.
 pub const DEFECT_RETRY_MS: u64 = 30_000;
-/// Conversations that one entry moves to the lines of a new plan at most, and as many from an old
-/// plan to its successor.
+/// Maximum number of conversations that one entry moves to the routing classes of a new routing
+/// configuration. The same limit applies to repinning conversations from an old configuration to
+/// its successor.
 pub const RECLASS_MAX: usize = 1_024;
 
-/// What one entry did.
+/// The result of applying one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer to its command.
+    /// The reply to the entry's command.
     pub reply: Reply,
-    /// What happened, in order.
+    /// The events that the entry produced, in order.
     pub events: Vec<Event>,
 }
 
-/// The cell machine.
+/// The ACD state machine of one cell.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
     state: State,
 }
 
 impl Cell {
-    /// A cell that has applied nothing.
+    /// Creates a cell that has applied no entries.
     pub fn new(cell: CellId) -> Self {
         Self {
             state: State::new(cell),
@@ -54,25 +59,28 @@ impl Cell {
         Self { state }
     }
 
-    /// The state, to be read.
+    /// Returns the cell's state.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Replaces the machine's chain, after an entry was applied. Only `wire::cell::Applier` calls this.
+    /// Replaces the state machine's hash chain after an entry has been applied. Only
+    /// `codec::cell::Applier` calls this.
     pub fn set_chain(&mut self, chain: Digest) {
         self.state.meta.chain = chain;
     }
 
-    /// The state, for what tests plant in it.
+    /// Returns the mutable state, so that tests can inject faults.
     #[cfg(any(test, feature = "defects"))]
     pub(super) fn plantable(&mut self) -> &mut State {
         &mut self.state
     }
 
-    /// Applies one committed entry, in log order. Total.
+    /// Applies one committed entry. Entries must be applied in log order. This never fails; an
+    /// invalid command produces a refusal.
     ///
-    /// A replica or a proof goes through `wire::cell::Applier`, which moves the machine's chain on.
+    /// Replicas and the verifier call this through `codec::cell::Applier`, which also advances the
+    /// state machine's hash chain.
     pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> Applied {
         let mut run = Run {
             state: &mut self.state,
@@ -99,7 +107,7 @@ impl Cell {
     }
 }
 
-/// One entry being applied.
+/// The context for applying one entry.
 struct Run<'a> {
     state: &'a mut State,
     events: Vec<Event>,
@@ -111,7 +119,8 @@ impl Run<'_> {
         let before = meta.now;
         meta.applied = index;
         meta.now = before.max(entry.at);
-        // A leader's start compares the wall clock with the last stored one before it is replaced.
+        // `LeaderStarted` compares its wall clock with the stored one, so the stored one is updated
+        // later.
         if !matches!(entry.command, Command::LeaderStarted(_)) && entry.wall_ms > 0 {
             meta.wall_ms = entry.wall_ms;
         }
@@ -153,7 +162,8 @@ impl Run<'_> {
         }
     }
 
-    /// Sets the subject of a defect aside, or says that a command without one broke.
+    /// Handles a caught panic: quarantines the affected conversation, or raises an alarm if there
+    /// is none.
     fn defect(&mut self, subject: Option<LogIndex>) -> Refusal {
         let index = self.state.meta.applied;
         let found = subject
@@ -171,7 +181,8 @@ impl Run<'_> {
         }
     }
 
-    /// The events of a quarantine; if even making them breaks, the one that is enough.
+    /// Returns the events that quarantine a conversation. If producing them also panics, returns
+    /// only the `Quarantined` event.
     fn set_aside(&self, conversation: &Conversation) -> Vec<Event> {
         let state = &*self.state;
         let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -187,7 +198,7 @@ impl Run<'_> {
         })
     }
 
-    /// Fires due deadlines, one step each.
+    /// Fires due deadlines, each in its own step.
     fn tick(&mut self, tick: &Tick) -> Ticked {
         let mut draft = Draft::new(self.state);
         decide::spikes_over(&mut draft);
@@ -220,7 +231,7 @@ impl Run<'_> {
         }
     }
 
-    /// Seals the oldest of too many ended conversations.
+    /// Seals the oldest ended conversations early while there are too many of them.
     fn seal_early(&mut self) {
         let (cell, index) = (self.state.meta.cell, self.state.meta.applied);
         for _ in 0..SEALS_MAX {
@@ -238,7 +249,8 @@ impl Run<'_> {
         }
     }
 
-    /// Moves waiting conversations to the lines of the plan in force; whether some are left.
+    /// Moves a batch of waiting conversations to the routing classes of the active routing
+    /// configuration. Returns true if more remain.
     fn reclass(&mut self) -> bool {
         let conversations = self.state.to_reclass(RECLASS_MAX);
         if conversations.is_empty() {
@@ -252,8 +264,8 @@ impl Run<'_> {
         !self.state.to_reclass(1).is_empty()
     }
 
-    /// Makes conversations of the oldest plans above the limit name the plan after them; whether
-    /// there are still too many plans.
+    /// Repins conversations from the oldest routing configurations to their successors while more
+    /// than `ROUTING_CONFIGS_MAX` are retained. Returns true if there are still too many.
     fn repin(&mut self) -> bool {
         let mut room = RECLASS_MAX;
         while self.state.plans.len() > PLANS_MAX {
@@ -273,7 +285,8 @@ impl Run<'_> {
         false
     }
 
-    /// Moves waiting work of queues that supervisors have paused or let go on; whether some is left.
+    /// Parks or unparks a batch of conversations in queues that a supervisor paused or resumed.
+    /// Returns true if more remain.
     fn stand_aside(&mut self) -> bool {
         if let Some((queue, from)) = self.state.next_aside(RECLASS_MAX)
             && !planted(Mutant::PauseForgotten)
@@ -283,7 +296,7 @@ impl Run<'_> {
         !self.state.derived.to_stand_aside.is_empty()
     }
 
-    /// Makes at most 64 matches, one step each; whether some are left.
+    /// Makes at most 64 matches, each in its own step. Returns true if more remain.
     fn matches(&mut self) -> bool {
         let mut steps = 0;
         while self.state.may_match() {
@@ -332,13 +345,13 @@ impl Run<'_> {
 }
 
 impl State {
-    /// The subject of the first deadline that is due.
+    /// Returns the agent or conversation with the earliest deadline, if that deadline is due.
     pub(crate) fn due_subject(&self) -> Option<Subject> {
         let (at, subject) = self.first_deadline()?;
         (at <= self.meta.now).then_some(subject)
     }
 
-    /// Agents whose offers the next tick lets lapse if it is applied at `by`.
+    /// Returns the agents whose offers would expire if the next tick were applied at time `by`.
     pub fn lapsing(&self, by: CellTime) -> Vec<AgentId> {
         let due = self
             .derived
@@ -355,7 +368,7 @@ impl State {
             .collect()
     }
 
-    /// The first entry of the deadline index.
+    /// Returns the earliest entry in the deadline indexes.
     pub(crate) fn first_deadline(&self) -> Option<(CellTime, Subject)> {
         let agent = self.derived.agent_deadlines.first();
         let agent = agent.map(|(at, name)| (*at, Subject::Agent(name.clone())));
@@ -367,11 +380,12 @@ impl State {
         }
     }
 
-    /// The plan after the oldest one, with conversations that name the oldest; `None` if none does.
+    /// Returns the second-oldest routing configuration version and up to `limit` conversations
+    /// pinned to the oldest, or `None` if there are none.
     fn to_repin(&self, limit: usize) -> Option<(PlanVersion, Vec<ConversationId>)> {
         let mut versions = self.plans.keys().copied();
         let (oldest, next) = (versions.next()?, versions.next()?);
-        // A snapshot may hold plans that are read as another.
+        // A snapshot may contain configuration versions that are aliases of another.
         let read_as = self.meta.aliases.iter();
         let read_as = read_as
             .filter(|(_, to)| **to == oldest)
@@ -391,8 +405,11 @@ impl State {
         (!found.is_empty()).then_some((next, found))
     }
 
-    /// Waiting conversations that stand in lines of older plans, oldest first. Those of a queue that
-    /// the plan in force lacks move too: it is not paused any more and keeps its last rules.
+    /// Returns up to `limit` waiting conversations that are classified under older routing
+    /// configurations, oldest first.
+    ///
+    /// This includes conversations whose queue is missing from the active configuration. Such a
+    /// queue is no longer paused and keeps its last rules.
     pub(crate) fn to_reclass(&self, limit: usize) -> Vec<ConversationId> {
         let before = (self.meta.plan, LogIndex(0));
         let older = self

@@ -1,12 +1,17 @@
-//! Leaving the state: ended conversations rest, are sealed, and go when archives have them.
-//! Promise: what is sealed never changes; nothing leaves but by `ArchivedUpto`; how much waits to leave
-//! is bounded, and full means that nothing new is opened.
-//! Not here: the archives themselves (`store`), when an archive counts as safe (`conversation`).
+//! Archiving: ended conversations linger in the state, are sealed, and are removed once the
+//! archives have stored them.
 //!
-//! An ended conversation rests for ten minutes of cell time, in which it may be rated and answers copies
-//! of what was asked before; then a deadline seals it. Where very many end, the oldest are sealed sooner:
-//! an archive answers copies as well, but takes no rating. An episode that went on in another one is never
-//! sealed sooner, because a copy of its messages may name the later one.
+//! An ended conversation lingers for ten minutes of cell time, during which it can be rated and
+//! retried requests get their original reply. A deadline then seals it. If very many conversations
+//! end, the oldest are sealed early; an archive can still answer retries, but cannot accept a
+//! rating. A conversation that was continued in another is never sealed early, because a retry of
+//! one of its messages may refer to the later conversation.
+//!
+//! Invariants: a sealed conversation never changes, and only `ArchivedUpto` removes conversations
+//! from the state. The backlog is bounded: when it is full, new conversations are refused.
+//!
+//! The `storage` crate implements the archives, and `actors` decides when a range is safely
+//! archived.
 
 use super::checkpoint::Digest;
 use super::conversation::{Conversation, Ending, Phase};
@@ -17,77 +22,83 @@ use super::requests::REQUEST_KEPT_MS;
 use super::state::{CustomerAt, State};
 use crate::ids::{CellTime, ConversationId, LogIndex};
 
-/// Ended conversations in the state; more, and nothing is opened until some have left.
+/// Maximum number of ended conversations in the state. At this limit, new conversations are refused
+/// until some are archived.
 pub const ENDED_MAX: u64 = 10_000;
-/// Their weight in bytes, likewise.
+/// Maximum estimated size in bytes of the ended conversations in the state. Enforced like
+/// [`ENDED_MAX`].
 pub const ENDED_BYTES_MAX: u64 = 64 << 20;
-/// Resting conversations above which the oldest are sealed before their time: the other half of
-/// [`ENDED_MAX`] is for those that are being archived.
+/// Number of lingering conversations above which the oldest are sealed early. The other half of
+/// [`ENDED_MAX`] is left for conversations that are being archived.
 pub const RESTING_MAX: usize = 5_000;
-/// Their weight in bytes, likewise.
+/// Estimated size in bytes of the lingering conversations above which the oldest are sealed early.
 pub const RESTING_BYTES_MAX: u64 = 32 << 20;
-/// Conversations that one entry seals before their time at most: more than it can end.
+/// Maximum number of conversations that one entry seals early. This is more than one entry can end.
 pub const SEALS_MAX: usize = 512;
-/// Entries of customers without a conversation in the state that one `ArchivedUpto` looks at.
+/// Maximum number of expired customer records that one `ArchivedUpto` command removes.
 pub const CUSTOMERS_FORGOTTEN_MAX: usize = 16_384;
-/// What an item weighs beside its text, in bytes: about what it takes in memory.
+/// Approximate memory used by a transcript item, excluding its text, in bytes.
 const ITEM_BYTES: u64 = 160;
-/// What a conversation weighs beside its items, in bytes.
+/// Approximate memory used by a conversation, excluding its items, in bytes.
 const CONVERSATION_BYTES: u64 = 1_024;
-/// An `open` that was refused because too much waits for the archive is tried again after this long.
+/// Retry delay in milliseconds for an `Open` that was refused because the archive backlog is full.
 pub(crate) const ARCHIVE_RETRY_MS: u64 = 2_000;
 
-/// A command for what has just left is answered by the archive when it comes again after this long.
+/// Retry delay in milliseconds for a command whose conversation was just archived. The retry is
+/// answered from the archive.
 pub(crate) const LOOK_AGAIN_MS: u64 = 20;
 
-/// A range of sealed conversations that every counted archive holds, one per UTC day.
+/// A range of sealed conversations that a quorum of archives has stored. There is one range per UTC
+/// day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ArchivedRange {
-    /// Sealed by entries after this one.
+    /// The range contains conversations sealed after this log index.
     pub after: LogIndex,
-    /// Up to and with this one.
+    /// The last log index of the range, inclusive.
     pub upto: LogIndex,
-    /// The day on which the range was begun, counted from 1970-01-01: one that a majority of the voters had
-    /// reached by their wall clocks, or that of the range before.
+    /// The day on which the range started, in days since 1970-01-01. This is a day that the wall
+    /// clocks of a majority of voters had reached, or the day of the previous range.
     pub day: u32,
-    /// How many conversations.
+    /// The number of conversations in the range.
     pub count: u64,
-    /// The hash over them, in order of sealing, beginning from zeros.
+    /// The chained hash of the conversations in sealing order, starting from zeros.
     pub digest: Digest,
 }
 
-/// What a leader proposes when enough archives hold everything that was sealed up to an entry.
+/// The command that a leader proposes once enough archives have stored everything sealed up to a
+/// log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ArchivedUpto {
-    /// The last index at which something of the range was sealed, or any later one.
+    /// The log index at which the last conversation of the range was sealed, or any later index.
     pub upto: LogIndex,
-    /// How many conversations were sealed after the last range and up to this index.
+    /// The number of conversations sealed after the previous range and up to `upto`.
     pub count: u64,
-    /// The UTC day that a majority of the voters have reached, never before that of the last range: a range
-    /// of the same day is prolonged.
+    /// The UTC day that a majority of voters have reached, never earlier than the day of the last
+    /// range. If it is the same day, that range is extended.
     pub day: u32,
-    /// The hash of the whole range, what it had before included.
+    /// The hash of the whole range, including any part that was archived earlier.
     pub digest: Digest,
-    /// Ranges of earlier days are forgotten, because archives no longer keep them.
+    /// Ranges before this day are dropped from the state, because the archives no longer retain
+    /// them.
     pub keep_from_day: u32,
 }
 
-/// What the cell remembers of what has left.
+/// The cell's record of which conversations have been archived.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ArchiveRecord {
-    /// Everything that was sealed up to this entry has left.
+    /// Every conversation sealed up to this log index has been removed from the state.
     pub upto: LogIndex,
-    /// What has left, oldest first, within the days that are kept.
+    /// The archived ranges within the retention period, oldest first.
     pub ranges: Vec<ArchivedRange>,
 }
 
 impl ArchiveRecord {
-    /// The range that one of this day would prolong.
+    /// Returns the last range if it belongs to `day`. Further archiving on that day extends it.
     pub fn of_day(&self, day: u32) -> Option<&ArchivedRange> {
         self.ranges.last().filter(|range| range.day == day)
     }
 
-    /// The hash from which that of the next range of this day goes on.
+    /// Returns the hash from which the next archived batch of `day` continues.
     pub fn digest_before(&self, day: u32) -> Digest {
         self.of_day(day)
             .map(|range| range.digest)
@@ -115,16 +126,16 @@ impl ArchiveRecord {
     }
 }
 
-/// How an ended conversation waits to leave the state.
+/// The index entry for an ended conversation that has not been archived yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leaving {
-    /// When it ended.
+    /// When the conversation ended.
     ended_at: CellTime,
-    /// Whether it may be sealed before its time.
+    /// Whether the conversation may be sealed early.
     soon: bool,
-    /// The entry that sealed it.
+    /// The log index at which the conversation was sealed, if it has been.
     sealed: Option<LogIndex>,
-    /// Bytes.
+    /// The estimated memory use, in bytes.
     weight: u64,
 }
 
@@ -145,34 +156,36 @@ impl Leaving {
     }
 }
 
-/// Everything that has ended and is still in the state.
+/// An index of all ended conversations that are still in the state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Ended {
-    /// Not sealed and free to be before its time, by when it ended, with its weight.
+    /// Unsealed conversations that may be sealed early, ordered by end time, with their size in
+    /// bytes.
     resting: std::collections::BTreeMap<(CellTime, LogIndex), u64>,
     resting_bytes: u64,
-    /// Not sealed and not free to be before its time.
+    /// Unsealed conversations that must not be sealed early, because they were continued in
+    /// another.
     going_on: std::collections::BTreeSet<LogIndex>,
-    /// By the entry that sealed it, then by its own.
+    /// Sealed conversations, ordered by the log index of sealing and then by their own index.
     sealed: std::collections::BTreeSet<(LogIndex, LogIndex)>,
     count: u64,
     bytes: u64,
-    /// Entries of customers without a conversation in the state, by when they may be forgotten.
+    /// Customer records with no conversation in the state, ordered by when they may be removed.
     customers: std::collections::BTreeSet<(CellTime, CustomerAt)>,
 }
 
 impl Ended {
-    /// How many there are.
+    /// Returns the number of ended conversations in the state.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// What they weigh, in bytes.
+    /// Returns the estimated memory use of the ended conversations, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// How many of them are sealed.
+    /// Returns the number of ended conversations that are sealed.
     pub fn sealed(&self) -> usize {
         self.sealed.len()
     }
@@ -204,21 +217,21 @@ impl Ended {
         }
     }
 
-    /// The next one to be sealed before its time, if too many rest.
+    /// Returns the next conversation to seal early, if too many are lingering.
     pub(crate) fn too_many(&self) -> Option<LogIndex> {
         let over = self.resting.len() > RESTING_MAX || self.resting_bytes > RESTING_BYTES_MAX;
         let ((_, oldest), _) = self.resting.first_key_value().filter(|_| over)?;
         Some(*oldest)
     }
 
-    /// All of them, by their own entries.
+    /// Returns the log index of every ended conversation.
     fn all(&self) -> impl Iterator<Item = LogIndex> + '_ {
         let resting = self.resting.keys().map(|(_, index)| *index);
         let sealed = self.sealed.iter().map(|(_, index)| *index);
         resting.chain(sealed).chain(self.going_on.iter().copied())
     }
 
-    /// Those that were sealed up to an entry, in order.
+    /// Returns the conversations sealed up to log index `upto`, in sealing order.
     fn sealed_upto(&self, upto: LogIndex) -> impl Iterator<Item = (LogIndex, LogIndex)> + '_ {
         let all = ..=(upto, LogIndex(u64::MAX));
         self.sealed.range(all).copied()
@@ -226,29 +239,32 @@ impl Ended {
 }
 
 impl State {
-    /// What has ended and not left.
+    /// Returns the index of ended conversations that have not been archived yet.
     pub fn ended(&self) -> &Ended {
         &self.derived.ended
     }
 
-    /// The conversations that have ended and not left, at most [`ENDED_MAX`] and what one entry ends; in no
-    /// order of time.
+    /// Returns the ended conversations that are still in the state, not sorted by time. There are
+    /// at most [`ENDED_MAX`] plus the number that one entry can end.
     pub fn ended_conversations(&self) -> impl Iterator<Item = &std::sync::Arc<Conversation>> {
         let all = self.derived.ended.all();
         all.filter_map(|index| self.conversations.get(&index))
     }
 
-    /// Whether a conversation that is not in the state may have been: what is born later than the last
-    /// sealed one that left has not.
+    /// Returns true if a conversation is missing from the state and may have been archived. One
+    /// that was opened after the last archived index cannot have been.
     pub fn may_have_left(&self, id: ConversationId) -> bool {
         id.cell == self.meta.cell
             && id.index < self.meta.archive.upto
             && self.conversation(id).is_none()
     }
 
-    /// Sealed conversations after an entry and up to another, in order of sealing, at most `limit`. None where the
-    /// first is the later one: whoever goes on from an entry may meet a state that is being made anew and has not reached
-    /// it, or one that was taken from another node and has left it behind.
+    /// Returns up to `limit` conversations sealed after log index `after` and up to `upto`, in
+    /// sealing order.
+    ///
+    /// Returns nothing if `after` is not lower than `upto`. That can happen when a caller resumes
+    /// from a saved index: the state may still be replaying toward that index, or a snapshot from
+    /// another node may have moved past it.
     pub fn sealed_between(
         &self,
         after: LogIndex,
@@ -266,7 +282,7 @@ impl State {
         found.filter_map(read).collect()
     }
 
-    /// Refuses an `open` while too much waits to leave.
+    /// Refuses a new conversation while the archive backlog is full.
     pub(crate) fn check_room_for_ended(&self) -> Result<(), Refusal> {
         let ended = &self.derived.ended;
         if ended.count < ENDED_MAX && ended.bytes < ENDED_BYTES_MAX {
@@ -279,7 +295,7 @@ impl State {
         })
     }
 
-    /// Seals a conversation: from here on its record does not change.
+    /// Seals a conversation, after which its record never changes.
     pub(crate) fn seal(&mut self, id: ConversationId, index: LogIndex) {
         self.forget_requests(id);
         self.change(id.index, |record| {
@@ -289,7 +305,7 @@ impl State {
         });
     }
 
-    /// Lets go what archives hold.
+    /// Removes the conversations that the archives have stored from the state.
     pub(crate) fn archived(&mut self, next: &ArchivedUpto) {
         let leaving: Vec<_> = self.derived.ended.sealed_upto(next.upto).collect();
         for (_, index) in leaving {
@@ -299,7 +315,7 @@ impl State {
         self.forget_customers();
     }
 
-    /// Takes a sealed conversation out of the state.
+    /// Removes a sealed conversation from the state.
     pub(crate) fn drop_conversation(&mut self, index: LogIndex) {
         self.set_deadline(index, None);
         let Some(found) = self.conversations.remove(&index) else {
@@ -312,7 +328,8 @@ impl State {
         self.note_customer(at);
     }
 
-    /// Notes the entry of a customer who has no conversation in the state any more.
+    /// Schedules a customer record for removal if the customer has no conversation left in the
+    /// state.
     pub(crate) fn note_customer(&mut self, at: CustomerAt) {
         let Some(record) = self.customers.get(&at) else {
             return;
@@ -322,7 +339,7 @@ impl State {
         }
     }
 
-    /// A customer who comes back is not forgotten.
+    /// Cancels the scheduled removal of a returning customer's record.
     pub(crate) fn keep_customer(&mut self, at: &CustomerAt) {
         let Some(record) = self.customers.get(at) else {
             return;
@@ -332,7 +349,7 @@ impl State {
         }
     }
 
-    /// Changes what is remembered of a customer; the entry stays noted under the time that follows.
+    /// Updates a customer record and reschedules its removal.
     pub(crate) fn change_customer(
         &mut self,
         at: CustomerAt,
@@ -345,8 +362,8 @@ impl State {
         self.note_customer(at);
     }
 
-    /// When a customer's entry is of no use any more; `None` while the state has the last conversation, or another cell
-    /// may have an open one.
+    /// Returns when a customer record may be removed. Returns `None` while the customer's last
+    /// conversation is in the state, or while another cell may have an open one.
     fn forgotten_at(&self, record: &CustomerRecord) -> Option<CellTime> {
         let has = |id: Option<ConversationId>| id.is_some_and(|id| self.conversation(id).is_some());
         if has(record.open) || has(record.last) || record.busy_in.is_some() {
@@ -356,7 +373,7 @@ impl State {
         Some(youngest.map_or(CellTime(0), |at| at.plus_ms(REQUEST_KEPT_MS)))
     }
 
-    /// Forgets entries of customers whose remembered answers nobody may ask for any more.
+    /// Removes customer records whose idempotency records have all expired.
     fn forget_customers(&mut self) {
         for _ in 0..CUSTOMERS_FORGOTTEN_MAX {
             let first = self.derived.ended.customers.first();
@@ -370,11 +387,11 @@ impl State {
     }
 }
 
-/// Judges a leader's word that archives hold what was sealed.
+/// Validates the leader's report that the archives have stored a range of sealed conversations.
 pub(crate) fn archived(state: &State, next: &ArchivedUpto) -> Result<Vec<Event>, Refusal> {
     let meta = &state.meta;
     if next.upto <= meta.archive.upto {
-        // Said before: a leader that did not hear the answer says it again.
+        // This is a duplicate: a leader that missed the reply proposes the command again.
         return Ok(Vec::new());
     }
     let count = state.derived.ended.sealed_upto(next.upto).count() as u64;

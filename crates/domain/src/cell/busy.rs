@@ -1,30 +1,32 @@
-//! How busy agents were on days that were: units that they held, of those that counted.
-//! Promise: looked at once a minute of cell time, by the first entry after it. Between two entries nothing changes, so that what
-//! was silent for an hour counts as an hour of what it was; bounded.
-//! Not here: how busy they are now (`crew`).
+//! Daily occupancy history per agent: capacity units in use, relative to the units available.
+//!
+//! Occupancy is sampled once per minute of cell time, by the first entry after the minute ends. The
+//! state cannot change between entries, so an hour without entries counts as an hour at the last
+//! occupancy. The history is bounded. See `staffing` for current occupancy.
 
 use super::crew::Occupancy;
 use super::state::State;
 use crate::ids::{AgentId, CellTime};
 
-/// Days that are kept of each agent: a month. 24 bytes each.
+/// Number of days of history kept per agent, at 24 bytes each.
 pub const BUSY_DAYS_MAX: usize = 31;
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 
-/// How busy an agent was on one day: sums over the minutes of the login.
+/// An agent's occupancy on one day, summed over the minutes in which they were signed in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BusyDay {
-    /// The UTC day, counted from 1970-01-01.
+    /// The UTC day, in days since 1970-01-01.
     pub day: u32,
-    /// Units held.
+    /// The capacity in use, in unit-minutes.
     pub used: u64,
-    /// Units that counted.
+    /// The capacity available, in unit-minutes.
     pub units: u64,
 }
 
 impl State {
-    /// Time is about to move on: how agents stand counts for the minutes that end with it.
+    /// Records each agent's current occupancy for the minutes that end between `before` and
+    /// `after`.
     pub(super) fn note_busy(&mut self, (before, after): (CellTime, CellTime), wall_ms: u64) {
         let minutes = (after.0 / MINUTE_MS).saturating_sub(before.0 / MINUTE_MS);
         if minutes == 0 {
@@ -43,7 +45,8 @@ impl State {
     }
 }
 
-/// The minutes that end at this wall clock, by day. Nobody is logged in for longer than one day and a part of the next.
+/// Splits the `minutes` that end at `wall_ms` between yesterday and today. Two days are enough,
+/// because no session lasts longer than one day and part of the next.
 fn by_day(minutes: u64, wall_ms: u64) -> [(u32, u64); 2] {
     let today = u32::try_from(wall_ms / DAY_MS).unwrap_or(u32::MAX);
     let of_today = minutes.min(wall_ms % DAY_MS / MINUTE_MS);
@@ -82,7 +85,7 @@ mod tests {
     use crate::cell::tests::support::*;
 
     #[test]
-    fn a_minute_counts_with_what_agents_held_in_it() {
+    fn each_minute_records_units_in_use() {
         let mut floor = Floor::with(|_| {});
         floor.log_in("ana");
         floor.active("a");
@@ -94,11 +97,11 @@ mod tests {
             days.map(|day| (day.used, day.units)).collect::<Vec<_>>()
         };
         assert_eq!(busy("ana"), [(25, 100)]);
-        assert!(busy("ben").is_empty(), "he is not there");
+        assert!(busy("ben").is_empty(), "ben is not signed in");
     }
 
     #[test]
-    fn what_was_silent_over_midnight_is_of_both_days() {
+    fn gap_across_midnight_is_split_between_days() {
         let half_past = 7 * DAY_MS + 30 * MINUTE_MS;
         assert_eq!(by_day(90, half_past), [(6, 60), (7, 30)]);
         assert_eq!(by_day(1, half_past), [(6, 0), (7, 1)]);
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_month_is_kept() {
+    fn history_is_limited_to_31_days() {
         let mut days = Vec::new();
         let busy = Occupancy { used: 1, units: 2 };
         (0..40).for_each(|day| add(&mut days, (day, 1), busy));

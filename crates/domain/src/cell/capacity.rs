@@ -1,6 +1,8 @@
-//! Capacity: whole units, taken at the offer and held through wrap-up.
-//! Promise: whether an agent may take one more conversation is a comparison of integers.
-//! Not here: who among several may (`matching`).
+//! Agent capacity and ranking.
+//!
+//! Capacity is measured in whole units, which are taken when an offer is made and held until
+//! wrap-up ends. Checking whether an agent can take another conversation is therefore an integer
+//! comparison. See `matching` for how one of several available agents is chosen.
 
 use std::cmp::Ordering;
 
@@ -14,22 +16,22 @@ use super::state::State;
 use crate::ids::{AccountId, AgentId, CellTime, ChannelId, LogIndex, PlanVersion, QueueId, SiteId};
 use crate::plan::{AgentPlan, ChannelPlan, FloorPlan, Requirement, Residency, Strategy};
 
-/// Slots that are counted for one agent.
+/// Upper bound on the number of additional conversations counted for one agent.
 const SLOTS_MAX: u32 = 64;
 
-/// What an agent's conversations take, derived from them.
+/// The capacity that an agent's conversations use. Derived from the conversations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Load {
-    /// Units in use.
+    /// The number of capacity units in use.
     pub used: u32,
-    /// Conversations that take units: offered, active, in wrap-up.
+    /// The number of conversations that use capacity: offered, active or in wrap-up.
     pub count: u32,
-    /// How many of them per channel; no zeros.
+    /// The number of those conversations per channel. Channels with none are omitted.
     pub channels: Vec<(ChannelId, u32)>,
 }
 
 impl Load {
-    /// Conversations of one channel.
+    /// Returns the number of conversations on `channel`.
     pub fn of_channel(&self, channel: &ChannelId) -> u32 {
         self.channels
             .iter()
@@ -59,17 +61,17 @@ impl Load {
     }
 }
 
-/// Used / capacity, compared exactly.
+/// The ratio of used to total capacity, compared exactly without floating point.
 #[derive(Debug, Clone, Copy)]
 pub struct Ratio {
-    /// Units in use.
+    /// The number of capacity units in use.
     pub used: u32,
-    /// Units in all; 0 compares as full.
+    /// The total number of capacity units. A capacity of 0 compares as fully loaded.
     pub capacity: u32,
 }
 
 impl Ratio {
-    /// No load.
+    /// The ratio of an agent with no load.
     pub const NONE: Self = Self {
         used: 0,
         capacity: 1,
@@ -111,23 +113,23 @@ impl PartialEq for Ratio {
 
 impl Eq for Ratio {}
 
-/// An agent's rank among the free ones: lower is asked first.
+/// An agent's rank among the available agents. The lowest rank gets the next offer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FreeKey {
-    /// The load, where the strategy goes by it; else 0.
+    /// The agent's load if the strategy compares load, otherwise 0.
     pub load: Ratio,
-    /// Whatever else the strategy goes by, lower first; else 0.
+    /// A strategy-specific score, lower first, or 0 if the strategy has none.
     pub score: i64,
-    /// Conversations in hand, where the strategy goes by who is idle: whoever has work is not. Else 0.
+    /// The number of current conversations if the strategy prefers idle agents, otherwise 0.
     pub count: u32,
-    /// End of the last handled conversation: longest idle first.
+    /// When the agent last finished handling a conversation. The longest idle agent ranks first.
     pub idle_since: CellTime,
-    /// The name, so that the order is total.
+    /// The agent ID, as the final tiebreaker.
     pub agent: AgentId,
 }
 
 impl FreeKey {
-    /// The rank of an agent for work of a class.
+    /// Computes an agent's rank within a routing class.
     pub fn new(class: &ClassKey, agent: &Agent, load: &Load) -> Self {
         let count = match class.strategy {
             Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => load.count,
@@ -154,13 +156,14 @@ impl FreeKey {
         }
     }
 
-    /// Whether both are the same, not only as good: 0 of 100 units ranks as 0 of 80 does, and is told otherwise.
+    /// Returns true if two ranks are identical and not merely equal in order. A load of 0 out of
+    /// 100 units ranks the same as 0 out of 80, but is reported differently.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let units = |key: &Self| (key.load.used, key.load.capacity);
         self == other && units(self) == units(other)
     }
 
-    /// The rank as a receipt tells it, for work that is given out by a strategy.
+    /// Converts the rank to the form that a routing decision records for `strategy`.
     pub(crate) fn considered(&self, strategy: Strategy) -> Considered {
         let score = self.score.unsigned_abs();
         let small = u32::try_from(score).unwrap_or(u32::MAX);
@@ -188,7 +191,7 @@ fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// The sum of an agent's levels in what a class compares.
+/// Returns the sum of an agent's levels in the skills and languages that a routing class compares.
 fn levels(class: &ClassKey, agent: &Agent) -> u64 {
     let levels = class.compares.iter().map(|requirement| match requirement {
         Requirement::Skill(skill, _) => agent.profile.skills.get(skill),
@@ -198,7 +201,8 @@ fn levels(class: &ClassKey, agent: &Agent) -> u64 {
     levels.flatten().map(|level| u64::from(level.0)).sum()
 }
 
-/// Since when an agent would be idle if load, skill and tier were time. Nobody's order changes while time passes.
+/// Returns an agent's idle-since time, adjusted by converting load, skill and tier to time. The
+/// passage of time does not change the resulting order.
 fn weighted(class: &ClassKey, agent: &Agent, load: Ratio) -> i64 {
     let weights = &class.weights;
     let share = u64::from(load.used) * 1_000 / u64::from(load.capacity.max(1));
@@ -214,24 +218,27 @@ fn weighted(class: &ClassKey, agent: &Agent, load: Ratio) -> i64 {
         .saturating_sub(signed(added))
 }
 
-/// Whether an agent has what is required.
+/// Returns true if an agent meets all of the requirements.
 pub fn is_eligible(agent: &Agent, requires: &[Requirement]) -> bool {
     let mut requires = requires.iter();
     requires.all(|requirement| requirement.is_met_by(&agent.profile))
 }
 
-/// Whether an agent may be given work of a queue for which this is required: has what it takes, and the time within the shift.
+/// Returns true if an agent meets the requirements and has enough time left in their shift for a
+/// conversation from `queue`.
 pub(crate) fn may_serve(agent: &Agent, queue: &QueueId, requires: &[Requirement]) -> bool {
     is_eligible(agent, requires) && agent.has_time_for(queue)
 }
 
 impl State {
-    /// Where customers of an account may be served, by the plan in force.
+    /// Returns the sites that may serve customers of an account under the active routing
+    /// configuration.
     pub fn residency_of(&self, account: &AccountId) -> &Residency {
         self.residency_by(self.meta.plan, account)
     }
 
-    /// The same by a plan that a conversation names. One that lacks the account lifts no bound of what was open when it came.
+    /// Returns an account's residency under a given routing configuration version. If that version
+    /// removed the account, conversations that were already open keep their restriction.
     pub(crate) fn residency_by(&self, version: PlanVersion, account: &AccountId) -> &Residency {
         let plan = self.plan_at(version);
         let found = plan.and_then(|plan| plan.accounts.get(account));
@@ -240,19 +247,19 @@ impl State {
         bound.unwrap_or(Residency::ANYWHERE)
     }
 
-    /// Whether a conversation may be served by agents of a site.
+    /// Returns true if agents at `site` may serve a conversation.
     pub(crate) fn may_serve_at(&self, site: &SiteId, conversation: &Conversation) -> bool {
         self.residency_of(&conversation.account).allows(site)
     }
 }
 
-/// Whether an agent with no other work could hold a conversation of a channel: if not, waiting is
-/// in vain.
+/// Returns true if an agent with no other work could take a conversation on a channel. If not,
+/// waiting for the agent is pointless.
 pub(crate) fn can_ever_hold(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> bool {
     channel.cost <= profile.capacity && count_max(channel, profile, name) != Some(0)
 }
 
-/// The lower of the channel's own limit by count and the agent's.
+/// Returns the lower of the channel's and the agent's limit on concurrent conversations.
 fn count_max(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> Option<u32> {
     match (channel.count_max, profile.count_max.get(name)) {
         (Some(channels), Some(own)) => Some(channels.min(*own)),
@@ -260,8 +267,8 @@ fn count_max(channel: &ChannelPlan, profile: &AgentPlan, name: &ChannelId) -> Op
     }
 }
 
-/// Units that one more conversation of a channel takes from this agent, or why there are none.
-/// Looks at units alone, not at what the agent chose.
+/// Returns the capacity units that another conversation on `channel` would use, or why the agent
+/// has no capacity for it. Ignores the agent's status.
 pub(crate) fn units_free(
     state: &State,
     agent: &Agent,
@@ -275,7 +282,7 @@ pub(crate) fn units_free(
     }
 }
 
-/// The same whatever others have by the same contract.
+/// Like `check_capacity`, but ignores outsourcer contract limits.
 fn own_units(
     state: &State,
     agent: &Agent,
@@ -297,7 +304,8 @@ fn own_units(
     Ok(plan.cost)
 }
 
-/// How many more conversations of a channel an agent takes at present, counted up to `SLOTS_MAX`.
+/// Returns how many more conversations on `channel` an agent can take now, up to
+/// `SPARE_CAPACITY_MAX`.
 pub(crate) fn room(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
     match state.is_contract_full(agent) {
         true => 0,
@@ -305,7 +313,7 @@ pub(crate) fn room(state: &State, agent: &Agent, load: &Load, channel: &ChannelI
     }
 }
 
-/// The same whatever others have by the same contract.
+/// Like `spare_capacity`, but ignores outsourcer contract limits.
 pub(crate) fn own_room(state: &State, agent: &Agent, load: &Load, channel: &ChannelId) -> u32 {
     let cost = check_takes(agent, channel).and_then(|()| own_units(state, agent, load, channel));
     let Ok(cost) = cost else {
@@ -335,7 +343,8 @@ fn holds_exclusive(floor: &FloorPlan, load: &Load) -> bool {
     })
 }
 
-/// Whether an agent takes work of a channel at present; the units, or why not.
+/// Checks whether an agent can take a conversation on `channel` now. Returns the capacity units it
+/// would use, or why the agent is excluded.
 pub(crate) fn can_take(
     state: &State,
     agent: &Agent,
@@ -346,7 +355,7 @@ pub(crate) fn can_take(
     units_free(state, agent, load, channel)
 }
 
-/// Whether an agent takes work of a channel at present, as far as that does not depend on what the agent has.
+/// Checks the conditions for taking work on `channel` that do not depend on the agent's load.
 fn check_takes(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
     if agent.retired {
         return Err(Exclusion::Retired);

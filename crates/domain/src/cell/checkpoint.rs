@@ -1,13 +1,15 @@
-//! Checkpoints: what the logs and the machines of a majority had at one index, agreed on in the log.
-//! Promise: the state keeps the last one; an older one changes nothing.
-//! Not here: computing chains (`wire`, `store`), asking the voters, comparing (`conversation`).
+//! Checkpoints: the log and state machine hashes that a majority of voters had at one log index,
+//! recorded in the log.
+//!
+//! The state keeps only the latest checkpoint and ignores older ones. The `codec` and `storage`
+//! crates compute the hash chains, and `actors` collects and compares the voters' hashes.
 
 use std::fmt;
 
 use crate::ids::{CellTime, LogIndex};
 
-/// Sixteen bytes of a hash that stand for a row of things: for everything before them in one of the two
-/// chains, or for what was archived of a day.
+/// A 16-byte hash of a sequence: either a prefix of one of the two hash chains, or the
+/// conversations archived on one day.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Digest(pub [u8; 16]);
 
@@ -23,24 +25,25 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Both chains at one index.
+/// The values of both hash chains at one log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// The index, at which a command was applied.
+    /// The log index, at which a command was applied.
     pub index: LogIndex,
-    /// The chain of the log's records, `c`: equal as long as the logs are.
+    /// The hash chain over the log records, `c`. Replicas with identical logs have the same value.
     pub log: Digest,
-    /// The machine's chain, `h`: equal as long as the machines have answered and done the same.
+    /// The state machine's hash chain, `h`. Replicas that produced identical replies and events
+    /// have the same value.
     pub machine: Digest,
 }
 
-/// The last checkpoint, as the state keeps it.
+/// The latest checkpoint, as stored in the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// What a majority had.
+    /// The hashes that a majority of voters agreed on.
     pub mark: Mark,
-    /// When it was logged, cell time.
+    /// When the checkpoint was logged, in cell time.
     pub at: CellTime,
-    /// The index of its own entry.
+    /// The log index of the checkpoint entry itself.
     pub logged: LogIndex,
 }

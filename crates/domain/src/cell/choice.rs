@@ -1,98 +1,106 @@
-//! Which other cell is asked for an agent: what was known of each, and the rule that chooses.
-//! Promise: the same knowledge gives the same cell, whenever it is asked again; bounded.
-//! Not here: gathering the knowledge (the router), what a claim does (`across`).
+//! Selects the cell to request a remote agent from, based on a load sample of each cell.
+//!
+//! The selection is deterministic, so the recorded samples always reproduce it, and the record has
+//! a bounded size. The `router` crate gathers the samples. See `cross_cell` for the request
+//! protocol.
 
 use super::across::IN_LINE_MAX;
 use crate::ids::CellId;
 use crate::plan::Urgency;
 
-/// Cells that one choice names; of more the best are named, and the others counted. 64 bytes each, in every receipt of work
-/// that another cell serves.
+/// Maximum number of cells listed in one `CellSelection`. The best are listed and the rest are only
+/// counted. Each takes 64 bytes in the routing decision of every remotely served conversation.
 pub const CELLS_MAX: usize = 8;
 
-/// Customers of other cells stand in a line as if they had waited for so much less, in milliseconds: who would be served a
-/// moment sooner elsewhere is served at home.
+/// Milliseconds subtracted from a conversation's wait when it is queued in another cell. This keeps
+/// a conversation local if another cell would serve it only slightly sooner.
 pub const IN_LINE_MARGIN_MS: u64 = 5_000;
 
-/// What was known of a cell.
+/// What the router knew about another cell's load when it made a selection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sight {
-    /// Which.
+    /// The cell that the sample describes.
     pub cell: CellId,
-    /// How old its report was, in milliseconds; `None` where the last one was too old to say anything, or none came.
+    /// The age of the cell's last load report in milliseconds, or `None` if the report was too old
+    /// or none had arrived.
     pub age_ms: Option<u64>,
-    /// Idle slots for such work, beside those that were asked for already.
+    /// How many more conversations of this kind the cell can take, excluding pending requests.
     pub idle: u32,
-    /// What it costs to be served there, in milliseconds of waiting.
+    /// The routing cost of being served by the cell, in milliseconds of waiting.
     pub cost_ms: u64,
-    /// It was left alone: it had nobody again and again though it had said so.
+    /// Whether the router is backing off because the cell repeatedly refused requests after
+    /// reporting idle agents.
     pub rests: bool,
-    /// It has nobody at a site where the customer may be served.
+    /// Whether the cell has no agents at a site that may serve the customer.
     pub outside: bool,
-    /// Its line, where somebody takes work who may serve it.
+    /// The state of the cell's queue, or `None` if the cell has no ready, eligible agent.
     pub line: Option<Ahead>,
 }
 
-/// Who waits in the line of another cell.
+/// The conversations waiting in another cell's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ahead {
-    /// Conversations of the own cell that stand there and give way to no other: those of its class or a higher one.
+    /// The number of this cell's conversations already queued there with the same or a higher
+    /// priority.
     pub standing: u32,
-    /// The class of the first there; `None` where nobody waits.
+    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub urgency: Option<Urgency>,
-    /// How long the first there has waited, with its boost, in milliseconds.
+    /// The wait of the conversation at the head of the queue, including its boost, in milliseconds.
     pub waited_ms: u64,
 }
 
-/// Why a cell was not asked.
+/// The reason that a cell was not selected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Against {
-    /// The customer may not be served there.
+    /// Data residency rules do not allow the cell to serve the customer.
     Residency,
-    /// It had said nothing for too long.
+    /// The cell had no recent load report.
     Silent,
-    /// Nobody there was idle.
+    /// The cell had no idle agent.
     NobodyIdle,
-    /// It had refused again and again.
+    /// The router was backing off after repeated refusals from the cell.
     Rests,
-    /// To be served there costs more than the wait at home.
+    /// The cell's routing cost exceeds the expected local wait.
     TooDear,
-    /// Nobody there takes such work.
+    /// The cell has no ready agent who is eligible for the work.
     NobodyServes,
-    /// As many stand in its line as may.
+    /// The maximum number of this cell's requests already wait in that cell's queue.
     LineFull,
-    /// Its first has not waited for less by enough.
+    /// The conversation would not be served sufficiently sooner in that cell's queue.
     NotSooner,
 }
 
-/// What is wanted of another cell.
+/// Describes the waiting conversation for which a cell is being selected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wish {
-    /// The cell whose conversation waits.
+    /// The cell that owns the waiting conversation.
     pub own: CellId,
-    /// A place in a line, since nobody is idle anywhere; else an idle slot.
+    /// True to wait in another cell's queue because no agent is idle anywhere, false to request an
+    /// idle agent.
     pub in_line: bool,
-    /// Its class.
+    /// The conversation's priority class.
     pub urgency: Urgency,
-    /// How long it has waited or is likely to wait at home, in milliseconds: a cell that costs more is not asked.
+    /// How long the conversation has waited or is expected to wait locally, in milliseconds. Cells
+    /// with a higher routing cost are skipped.
     pub worth_ms: u64,
-    /// How long it has waited, with its boost, in milliseconds.
+    /// The time waited plus the boost, in milliseconds.
     pub waited_ms: u64,
 }
 
-/// The choice of a cell, as a claim carries it.
+/// The inputs of a cell selection, stored with the remote agent request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Choice {
-    /// What was wanted.
+    /// The query that the selection answered.
     pub wish: Wish,
-    /// What was known: first the cell that was chosen, then those that could have been, the best first; at most 8.
+    /// The load samples of at most 8 cells: the selected cell first, then the alternatives from
+    /// best to worst.
     pub cells: Vec<Sight>,
-    /// How many more cells there were.
+    /// The number of additional cells that are not listed.
     pub more: u32,
 }
 
 impl Wish {
-    /// Why a cell is not asked; `None` for one that may be.
+    /// Returns why a cell must be skipped, or `None` if it is a candidate.
     pub fn against(&self, sight: &Sight) -> Option<Against> {
         let judge = match self.in_line {
             true => Self::against_line,
@@ -121,7 +129,8 @@ impl Wish {
             return Some(Against::NobodyServes);
         };
         let less_ms = IN_LINE_MARGIN_MS.saturating_add(sight.cost_ms);
-        // An emergency is not left to wait first: it goes where the wait at home is likely to be longer.
+        // An emergency does not have to accumulate wait time first. It moves as soon as its
+        // expected local wait is longer.
         let own_ms = match self.urgency {
             Urgency::Emergency => self.worth_ms,
             Urgency::Normal | Urgency::Background => self.waited_ms,
@@ -137,8 +146,8 @@ impl Wish {
             .find_map(|(holds, why)| holds.then_some(why))
     }
 
-    /// How long the first of a line has waited behind whom it would stand, in milliseconds: a lower class gives way, as if nobody
-    /// waited there.
+    /// Returns the wait in milliseconds of the conversation at the head of a remote queue, or 0 if
+    /// that conversation has a lower priority and would be overtaken.
     fn behind_ms(&self, ahead: Ahead) -> u64 {
         match ahead.urgency {
             Some(first) if self.urgency < first => 0,
@@ -146,8 +155,11 @@ impl Wish {
         }
     }
 
-    /// Lower is better. An idle slot is taken where it costs the least, of equals where most are idle, then in the next cell
-    /// after the own one: cells that look at the same moment ask different ones.
+    /// Returns a cell's sort key; lower is better.
+    ///
+    /// For an idle agent, cells are ordered by cost, then by most idle capacity, then by cell ID
+    /// starting after this cell's own. The last rule makes cells that choose at the same time pick
+    /// different targets.
     fn rank(&self, sight: &Sight) -> (u64, u64, u32) {
         match sight.line.filter(|_| self.in_line) {
             Some(ahead) => (ahead.standing.into(), self.behind_ms(ahead), sight.cell.0),
@@ -158,13 +170,13 @@ impl Wish {
         }
     }
 
-    /// The cell that is asked.
+    /// Returns the best cell to send the request to, if there is a candidate.
     pub fn best(&self, sights: &[Sight]) -> Option<CellId> {
         let asked = sights.iter().filter(|one| self.against(one).is_none());
         asked.min_by_key(|one| self.rank(one)).map(|one| one.cell)
     }
 
-    /// The choice among these with what it went by.
+    /// Builds the record of a selection among these samples.
     pub fn choice(self, mut sights: Vec<Sight>) -> Choice {
         sights.sort_by_key(|one| (self.against(one).is_some(), self.rank(one)));
         let more = sights.len().saturating_sub(CELLS_MAX);
@@ -179,7 +191,7 @@ impl Wish {
 }
 
 impl Choice {
-    /// The cell that is asked by what was known.
+    /// Returns the selected cell, recomputed from the recorded samples.
     pub fn chosen(&self) -> Option<CellId> {
         self.wish.best(&self.cells)
     }
@@ -202,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_choice_names_is_bounded_and_gives_the_same_cell_again() {
+    fn selection_is_bounded_and_reproducible() {
         let wish = Wish {
             own: CellId(1),
             in_line: false,
@@ -213,7 +225,7 @@ mod tests {
         let mut sights: Vec<Sight> = (2..32).map(|cell| sight(cell, cell % 7)).collect();
         sights[28].cost_ms = 10_001;
         let best = wish.best(&sights);
-        assert_eq!(best, Some(CellId(6)), "the next one with six");
+        assert_eq!(best, Some(CellId(6)), "the first cell with six idle slots wins");
         let choice = wish.choice(sights);
         assert_eq!(choice.chosen(), best);
         assert_eq!(choice.cells[0].cell, CellId(6));
@@ -221,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_that_is_not_asked_has_a_reason() {
+    fn skipped_cell_has_a_reason() {
         let wish = Wish {
             own: CellId(1),
             in_line: false,
@@ -268,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_of_a_lower_class_elsewhere_holds_up_no_higher_one() {
+    fn lower_priority_wait_does_not_block_higher_priority() {
         let head = |urgency| Sight {
             line: Some(Ahead {
                 standing: 0,
@@ -292,7 +304,7 @@ mod tests {
         let nobody_at_home = |waited_ms| (u64::MAX, waited_ms);
         assert_eq!(against(urgent, normal, nobody_at_home(0)), None);
         assert_eq!(against(normal, normal, nobody_at_home(60_000)), not_sooner);
-        assert_eq!(against(urgent, normal, (5_000, 0)), not_sooner, "at home");
+        assert_eq!(against(urgent, normal, (5_000, 0)), not_sooner, "the local wait is short enough");
         let normal_first = [5_000, 5_001].map(|ms| against(normal, later, nobody_at_home(ms)));
         assert_eq!(normal_first, [not_sooner, None]);
     }

@@ -1,6 +1,8 @@
-//! What a router asks of a cell: which waiting work agents of other cells might serve, and how many slots are idle.
-//! Promise: reads only; work in the order of service.
-//! Not here: which cell is asked (the router), what a claim does (`across`).
+//! Read-only queries for cross-cell routing: which waiting conversations a remote agent could
+//! serve, and how much idle capacity this cell has.
+//!
+//! Conversations are returned in service order. The `router` crate chooses the target cell. See
+//! `cross_cell` for the request protocol.
 
 use super::agent::Agent;
 use super::capacity::{may_serve, room};
@@ -12,36 +14,41 @@ use super::state::State;
 use crate::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId};
 use crate::plan::{Residency, Urgency};
 
-/// Places in a line that one search looks at: work that is kept for somebody or claimed stands among the rest.
+/// Maximum number of queue positions that one search scans. A search may have to skip conversations
+/// that wait for a specific agent or already have a pending request.
 const LOOKED_MAX: usize = 1_024;
 
-/// A queue's work on a channel after so many steps of the queue's widening, and where alone it may be served.
+/// A kind of work: the queue, channel, number of overflow steps and residency restriction.
 pub type KindOfWork<'s> = (&'s QueueId, &'s ChannelId, u8, &'s Residency);
 
-/// A conversation that waits, with its place.
+/// A waiting conversation and its queue sort key.
 pub type Waits<'s> = (LineKey, &'s Conversation);
 
-/// What a cell tells another one of a kind of work.
+/// The load that a cell reports to other cells for one kind of work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Room {
-    /// How many more conversations its agents could take at present.
+    /// How many more conversations the cell's agents could take now.
     pub idle: u32,
-    /// How many wait in the queue's line here.
+    /// The number of conversations waiting in the queue in this cell.
     pub waiting: u32,
-    /// With how many steps of the queue's widening somebody is logged in who may serve it; `None` where nobody is.
+    /// The fewest overflow steps at which an eligible agent is signed in, or `None` if there is no
+    /// such agent.
     pub staffed_from: Option<u8>,
-    /// With how many steps somebody takes work who may serve it, now or after other work; `None` where nobody does.
+    /// The fewest overflow steps at which an eligible agent is ready, even if busy, or `None` if
+    /// there is no such agent.
     pub served_from: Option<u8>,
-    /// The class of the head of that line; `None` where nobody waits.
+    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
     pub urgency: Option<Urgency>,
-    /// How long it has waited, with its boost, in milliseconds; 0 where nobody waits.
+    /// The wait of the conversation at the head of the queue, including its boost, in milliseconds.
+    /// 0 if the queue is empty.
     pub waited_ms: u64,
-    /// What the cheapest of those agents costs, in milliseconds of waiting; `None` where all cost what the queue says of their site.
+    /// The routing cost of the cheapest idle agent, in milliseconds of waiting. `None` if all
+    /// agents have the cost that the queue sets for their site.
     pub cost_ms: Option<u64>,
 }
 
 impl State {
-    /// What other cells are told of a kind of work.
+    /// Returns the load to report to other cells for a kind of work.
     pub fn room_for(&self, kind: KindOfWork<'_>, now: CellTime) -> Room {
         let (queue, _, _, residency) = kind;
         let (head, idle) = (self.head(queue), self.idle_for(kind));
@@ -56,12 +63,13 @@ impl State {
         }
     }
 
-    /// How long a conversation has waited, with its boost, in milliseconds.
+    /// Returns a conversation's wait, including its boost, in milliseconds.
     pub fn waited_ms(&self, conversation: &Conversation, now: CellTime) -> u64 {
         LineKey::of(conversation).waited_ms(now)
     }
 
-    /// The place of the first who waits for anybody in a queue's line.
+    /// Returns the sort key of the first conversation in a queue that is not waiting for a specific
+    /// agent.
     pub fn head(&self, queue: &QueueId) -> Option<LineKey> {
         let index = self.derived.queues.get(queue);
         let line = index.into_iter().flat_map(|index| &index.line);
@@ -73,8 +81,11 @@ impl State {
         head.copied()
     }
 
-    /// Waiting work for which an agent of another cell may be asked, each kind in the order of service: however long one
-    /// waits for which nobody is there, it hides no other. None while matching goes on: an agent of this cell may be found.
+    /// Returns the waiting conversations for which a remote agent may be requested, grouped by kind
+    /// of work and in service order.
+    ///
+    /// Grouping keeps an unstaffed kind of work from blocking the others. Returns nothing while
+    /// local matching is still in progress, because it may find a local agent.
     pub fn claimable(
         &self,
     ) -> impl Iterator<Item = (KindOfWork<'_>, impl Iterator<Item = Waits<'_>>)> {
@@ -96,9 +107,11 @@ impl State {
         })
     }
 
-    /// Work that waits for one agent who is not logged in here, and for whom nobody is asked yet, with that agent; at
-    /// most `limit`, of each agent's line only the first, so that none overtakes it. The agent's own cell may have the
-    /// agent.
+    /// Returns up to `limit` conversations that wait for a specific agent who is not signed in here
+    /// and have no pending request, each with that agent.
+    ///
+    /// The agent may be signed in to another cell. Only the head of each personal queue is
+    /// returned, so that later conversations cannot overtake it.
     pub fn claimable_by_name(&self, limit: usize) -> Vec<(ConversationId, AgentId)> {
         let kept = self.derived.own_lines.iter().filter(|name| {
             let agent = self.agents.get(*name);
@@ -117,8 +130,8 @@ impl State {
         heads.take(limit).collect()
     }
 
-    /// How many more conversations of a queue on a channel the agents of this cell could take at present, after so many
-    /// steps of the queue's widening, of customers who may be served anywhere.
+    /// Returns how many more conversations of a queue and channel this cell's agents could take
+    /// now, at the given overflow step and with no residency restriction.
     pub fn idle_slots(&self, queue: &QueueId, channel: &ChannelId, widened: u8) -> u32 {
         self.idle_for((queue, channel, widened, Residency::ANYWHERE))
     }
@@ -134,8 +147,8 @@ impl State {
         self.room_in(id, class, queue)
     }
 
-    /// Whether any agent of this cell could take one more conversation of a queue on a channel, after so many steps of the
-    /// queue's widening.
+    /// Returns true if any local agent could take another conversation of a queue and channel at
+    /// the given overflow step.
     pub fn is_idle_for(&self, queue: &QueueId, channel: &ChannelId, widened: u8) -> bool {
         let kind = (queue, channel, widened, Residency::ANYWHERE);
         let is_idle = || match self.known_class(kind) {
@@ -148,13 +161,15 @@ impl State {
         self.gives_work(queue) && is_idle()
     }
 
-    /// Whether whoever is free for work of a queue stays so: the plan has the queue, and no matching goes on.
+    /// Returns true if idle capacity for a queue can be reported reliably: the queue is in the
+    /// routing configuration and no matching is in progress.
     fn gives_work(&self, queue: &QueueId) -> bool {
         let plan = self.plan().filter(|_| !self.meta.more_due);
         plan.is_some_and(|plan| plan.queues.contains_key(queue))
     }
 
-    /// How many more each agent could take of work of which there has been none yet, so that no class knows who is free.
+    /// Returns each eligible agent's spare capacity for a kind of work by scanning all agents. Used
+    /// when the work has no routing class yet.
     pub(crate) fn rooms<'s>(
         &'s self,
         kind: KindOfWork<'s>,
@@ -175,22 +190,27 @@ impl State {
         })
     }
 
-    /// The class of a kind of work by the plan in force, if there has been such work.
+    /// Returns the routing class for a kind of work under the active routing configuration, if one
+    /// exists.
     pub(crate) fn known_class(&self, kind: KindOfWork<'_>) -> Option<(ClassId, &Class)> {
         let classes = &self.derived.classes;
         let id = classes.find(self.meta.plan, kind, None)?;
         Some((id, classes.get(id)?))
     }
 
-    /// Claims that wait for an answer, and without which somebody else could be asked, with the time since when: what waits
-    /// in one agent's own line would only be claimed for again.
+    /// Returns the pending remote agent requests that could be redirected to another cell, with
+    /// their start times.
+    ///
+    /// Requests for conversations in a personal queue are omitted, because they would only be sent
+    /// to the same agent again.
     pub fn claims_asked(&self) -> impl Iterator<Item = (OfferId, CellTime)> {
         let asked = self.derived.asked.iter();
         let others = asked.filter(|(index, _)| !self.waits_in_own_line(**index));
         others.filter_map(|(_, offer)| Some((*offer, self.across.claim(*offer)?.since)))
     }
 
-    /// Whether a conversation waits for one agent alone until that agent is free, as whoever sent it there has asked.
+    /// Returns true if a transfer or assignment put a conversation in an agent's personal queue,
+    /// where it waits until that agent is available.
     pub fn waits_in_own_line(&self, index: LogIndex) -> bool {
         let found = self.conversations.get(&index);
         found.is_some_and(

@@ -1,6 +1,8 @@
-//! Classes of work: the same requirements, channel and strategy share one line and one free set.
-//! Promise: a class that no work and no plan needs is dropped; numbers of classes decide nothing.
-//! Not here: who stands in them (`derived`).
+//! Routing classes: conversations with the same requirements, channel and strategy share one
+//! waiting list and one set of available agents.
+//!
+//! A class is dropped when no conversation or routing configuration needs it. Class IDs are local
+//! to a replica and never affect a decision. `indexes` keeps the members of each class up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,31 +18,33 @@ use super::state::State;
 use crate::ids::{AgentId, ChannelId, PlanVersion, QueueId, SiteId};
 use crate::plan::{QueuePlan, Requirement, Residency, Strategy, Weights};
 
-/// Classes that a plan may produce; `floor check` refuses more. Plans that are still pinned may add to it.
+/// Maximum number of routing classes that one routing configuration may produce; `antiphon routing
+/// check` rejects more. Older configurations that are still pinned may add to the total.
 pub const CLASSES_MAX: usize = 256;
 
-/// A class's number in this replica's memory; never stored, decides nothing.
+/// The in-memory ID of a routing class. It is local to this replica, is never stored and never
+/// affects a decision.
 pub(crate) type ClassId = u16;
 
-/// What makes work the same.
+/// The properties that define a routing class.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClassKey {
-    /// What an agent must have.
+    /// The requirements that an agent must meet.
     pub requires: Vec<Requirement>,
-    /// The channel.
+    /// The channel of the conversations.
     pub channel: ChannelId,
-    /// How an agent is picked.
+    /// The agent selection strategy.
     pub strategy: Strategy,
-    /// For the strategy that weighs.
+    /// The weights used by the weighted strategy.
     pub weights: Weights,
-    /// The skills and languages in which agents are compared.
+    /// The skills and languages whose levels are compared to rank agents.
     pub compares: Vec<Requirement>,
-    /// Where agents must sit to be free for it.
+    /// The sites whose agents may serve the class.
     pub residency: Residency,
 }
 
 impl ClassKey {
-    /// The class of a queue's work on a channel after so many steps of widening.
+    /// Returns the class key for a queue and channel at the given overflow step.
     pub fn of(rules: &QueuePlan, channel: &ChannelId, step: u8) -> Self {
         Self {
             requires: rules.requires_at(step.into()).to_vec(),
@@ -52,7 +56,8 @@ impl ClassKey {
         }
     }
 
-    /// The class of work whose rules no plan knows any more: anybody may serve it.
+    /// Returns the class key for a queue that no retained routing configuration defines. Any agent
+    /// may serve it.
     pub fn without_rules(channel: &ChannelId) -> Self {
         Self {
             requires: Vec::new(),
@@ -64,7 +69,7 @@ impl ClassKey {
         }
     }
 
-    /// The same for work that may be served at some sites alone.
+    /// Returns this key restricted to the given sites.
     #[must_use]
     pub fn within(self, residency: &Residency) -> Self {
         Self {
@@ -74,21 +79,23 @@ impl ClassKey {
     }
 }
 
-/// Where a conversation's rules are read: those of its queue in a plan, after so many steps of widening.
+/// The inputs that determine a conversation's routing class, including the routing configuration
+/// version and overflow step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WorkKind {
     pub(crate) queue: QueueId,
     pub(crate) channel: ChannelId,
     pub(crate) plan: PlanVersion,
     pub(crate) widened: u8,
-    /// What holds in place of that step's requirements.
+    /// Requirements carried over from an earlier routing configuration, which replace those of the
+    /// overflow step.
     pub(crate) let_in: Option<Arc<[Requirement]>>,
     pub(crate) residency: Residency,
 }
 
 impl WorkKind {
     pub(crate) fn of(state: &State, conversation: &Conversation) -> Self {
-        // Only what waits stands anywhere.
+        // Residency only matters while the conversation is queued.
         let residency = match conversation.phase {
             Phase::Queued(_) => state.residency_by(conversation.classed_by, &conversation.account),
             _ => Residency::ANYWHERE,
@@ -104,34 +111,36 @@ impl WorkKind {
     }
 }
 
-/// One class.
+/// A routing class with its waiting conversations and eligible agents.
 #[derive(Debug, Clone)]
 pub(crate) struct Class {
     pub(crate) key: ClassKey,
     pub(crate) line: BTreeSet<LineKey>,
-    /// The same by queue and steps of its widening: no queue's work stands behind that of another.
+    /// The waiting conversations grouped by queue and overflow step, so that one queue cannot block
+    /// another.
     pub(crate) kinds: BTreeMap<(QueueId, u8), BTreeSet<LineKey>>,
-    /// Agents who could take more of it, whatever others have by the same contract.
+    /// The agents with spare capacity for this class, ignoring outsourcer contract limits.
     pub(crate) free: FreeAgents,
-    /// Logged-in agents who may serve it and are not free.
+    /// The signed-in, eligible agents who are not available.
     pub(crate) busy: BTreeSet<AgentId>,
-    /// Something changed since a search found no match here.
+    /// Whether anything has changed since a search last found no match in this class.
     pub(crate) open: bool,
 }
 
-/// All classes.
+/// All routing classes of a cell.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Classes {
     slots: Vec<Option<Class>>,
     ids: BTreeMap<ClassKey, ClassId>,
     cache: BTreeMap<QueueId, Vec<(WorkKind, ClassId)>>,
-    /// Classes that are `open`.
+    /// The IDs of the classes whose `dirty` flag is set.
     open: Vec<ClassId>,
-    /// Agents whose shift ends before one more conversation of a queue would; hardly anybody at any time.
+    /// For each queue, the agents whose shift would end before another of its conversations.
+    /// Usually almost empty.
     late: BTreeMap<QueueId, BTreeSet<AgentId>>,
-    /// Sites whose outsourcers have as many conversations as their contract allows.
+    /// The sites whose outsourced agents have reached their contract limit.
     full: BTreeSet<SiteId>,
-    /// Counts the changes of which classes there are and of agents' profiles.
+    /// A counter that increases whenever the set of classes or an agent profile changes.
     state: u64,
 }
 
@@ -156,7 +165,7 @@ impl Classes {
         self.find(kind.plan, work, kind.let_in.as_deref())
     }
 
-    /// The class of a kind of work by a plan, if it is known.
+    /// Returns the cached class for a kind of work under a routing configuration version.
     pub(crate) fn find(
         &self,
         plan: PlanVersion,
@@ -178,7 +187,8 @@ impl Classes {
         self.cache.entry(kind.queue.clone()).or_default().push(row);
     }
 
-    /// The class's number, and whether it is new.
+    /// Returns the ID of the class with this key, creating it if needed, and whether it was
+    /// created.
     pub(crate) fn intern(&mut self, key: ClassKey) -> (ClassId, bool) {
         if let Some(id) = self.ids.get(&key) {
             return (*id, false);
@@ -204,7 +214,8 @@ impl Classes {
         (id as ClassId, true)
     }
 
-    /// Drops classes without work; the plan that needs one makes it known again.
+    /// Drops the classes with no waiting conversations and returns their IDs. A dropped class is
+    /// recreated when it is needed.
     pub(crate) fn drop_empty(&mut self) -> Vec<ClassId> {
         let empty: Vec<ClassId> = self
             .iter()
@@ -225,12 +236,12 @@ impl Classes {
         empty
     }
 
-    /// Forgets which classes the work of these queues is of: rules that were read for them are others now.
+    /// Invalidates the cached classes of these queues, because their rules have changed.
     pub(crate) fn forget(&mut self, queues: &BTreeSet<QueueId>) {
         self.cache.retain(|queue, _| !queues.contains(queue));
     }
 
-    /// Forgets of which classes the work of plans was that are gone.
+    /// Invalidates the cached classes of routing configurations that were dropped.
     pub(crate) fn forget_plans(&mut self, is_known: impl Fn(PlanVersion) -> bool) {
         for rows in self.cache.values_mut() {
             rows.retain(|(kind, _)| is_known(kind.plan));
@@ -272,7 +283,7 @@ impl Classes {
         }
     }
 
-    /// An agent stands in a class, free or busy.
+    /// Adds an agent to a class, as available if `free` is present and as busy otherwise.
     pub(crate) fn stand(&mut self, id: ClassId, agent: &AgentId, free: Option<Free>) {
         let Some(class) = self.get_mut(id) else {
             return;
@@ -286,14 +297,14 @@ impl Classes {
         }
     }
 
-    /// A free agent of a class could take so many more of its conversations, and now so many.
+    /// Updates the spare capacity of an available agent in a class.
     pub(crate) fn resize(&mut self, id: ClassId, before: &Free, now: &Free) {
         if let Some(class) = self.get_mut(id) {
             class.free.resize(before, now);
         }
     }
 
-    /// An agent no longer stands in a class as before.
+    /// Removes an agent from a class. `free` must be the value that the agent was added with.
     pub(crate) fn step_down(&mut self, id: ClassId, agent: &AgentId, free: Option<&Free>) {
         let Some(class) = self.get_mut(id) else {
             return;
@@ -304,7 +315,8 @@ impl Classes {
         }
     }
 
-    /// The free agents of a class who have the time for work of a queue, in the order of asking.
+    /// Returns the available agents of a class who have enough shift time left for `queue`, in
+    /// offer order.
     pub(crate) fn free_for<'c>(
         &'c self,
         class: &'c Class,
@@ -315,8 +327,11 @@ impl Classes {
         free.filter(move |agent| late.is_none_or(|late| !late.contains(*agent)))
     }
 
-    /// The free agent of a class who costs the least for work of a queue, with the cost in milliseconds of waiting: of equals the
-    /// first in the order of asking. `place` is that of the queue in a price.
+    /// Returns the cheapest available agent of a class for a queue, with the routing cost in
+    /// milliseconds of waiting.
+    ///
+    /// Ties are broken by offer order. `cost_index` is the queue's index in each agent's cost
+    /// vector.
     pub(crate) fn cheapest_for<'c>(
         &'c self,
         class: &'c Class,
@@ -336,18 +351,20 @@ impl Classes {
         Some((cost_ms, &first.agent))
     }
 
-    /// The free agents of a class in the order of asking, whatever time they have.
+    /// Returns the available agents of a class in offer order, regardless of their remaining shift
+    /// time.
     pub(crate) fn free_in<'c>(&'c self, class: &'c Class) -> impl Iterator<Item = &'c FreeKey> {
         class.free.in_order(&self.full)
     }
 
-    /// How many those are.
+    /// Returns the number of available agents in a class, regardless of their remaining shift time.
     pub(crate) fn count_free_in(&self, class: &Class) -> usize {
         let open = class.free.open(&self.full);
         open.map(|set| set.keys.len()).sum()
     }
 
-    /// Those who would be free for a class if their contract allowed more.
+    /// Returns the agents who would be available for a class if their contract limit had not been
+    /// reached.
     pub(crate) fn kept_by_contract<'c>(
         &'c self,
         class: &'c Class,
@@ -356,18 +373,19 @@ impl Classes {
         kept.flat_map(|set| set.keys.iter().map(|key| &key.agent))
     }
 
-    /// How many those are.
+    /// Returns the number of agents in a class who are blocked by a contract limit.
     pub(crate) fn count_kept_by_contract(&self, class: &Class) -> usize {
         let kept = class.free.kept(&self.full);
         kept.map(|set| set.keys.len()).sum()
     }
 
-    /// Whether an agent who stands as free may have more.
+    /// Returns true if an available agent is not blocked by a contract limit.
     pub(crate) fn may_have_more(&self, free: &Free) -> bool {
         !is_full(&free.contract, &self.full)
     }
 
-    /// How many of them have the time for work of a queue.
+    /// Returns the number of available agents in a class who have enough shift time left for
+    /// `queue`.
     pub(crate) fn count_free(&self, class: &Class, queue: &QueueId) -> usize {
         match self.is_anybody_late(queue) {
             true => self.free_for(class, queue).count(),
@@ -375,12 +393,12 @@ impl Classes {
         }
     }
 
-    /// Agents whose shift ends before one more conversation of a queue would.
+    /// Returns the agents whose shift would end before another conversation from `queue`.
     pub(crate) fn late_for(&self, queue: &QueueId) -> impl Iterator<Item = &AgentId> {
         self.late.get(queue).into_iter().flatten()
     }
 
-    /// Whether an agent's shift ends before one more conversation of a queue would.
+    /// Returns true if an agent's shift would end before another conversation from `queue`.
     pub(crate) fn is_late(&self, agent: &AgentId, queue: &QueueId) -> bool {
         let late = self.late.get(queue);
         late.is_some_and(|late| late.contains(agent))
@@ -390,7 +408,8 @@ impl Classes {
         self.late.contains_key(queue)
     }
 
-    /// Notes for which queues an agent has no time. Who has it again may get what was kept from that agent.
+    /// Records the queues for which an agent has too little shift time left. If the agent has time
+    /// for a queue again, all classes are searched again.
     pub(crate) fn note_late(&mut self, agent: &AgentId, queues: &[QueueId]) {
         let mut has_time_again = false;
         self.late.retain(|queue, late| {
@@ -406,17 +425,18 @@ impl Classes {
         }
     }
 
-    /// Sites whose outsourcers have as many conversations as their contract allows.
+    /// Returns the sites whose outsourced agents have reached their contract limit.
     pub(crate) fn full_contracts(&self) -> &BTreeSet<SiteId> {
         &self.full
     }
 
-    /// The outsourcers of a site have as many by now.
+    /// Records that a site's outsourced agents have reached their contract limit.
     pub(crate) fn contract_filled(&mut self, site: SiteId) {
         self.full.insert(site);
     }
 
-    /// They may have more again, and get what waits.
+    /// Records that a site's outsourced agents are below their contract limit again, and marks
+    /// their classes for matching.
     pub(crate) fn contract_freed(&mut self, site: &SiteId) {
         self.full.remove(site);
         let classes = self.iter();
@@ -427,22 +447,23 @@ impl Classes {
         }
     }
 
-    /// Changes whenever agents have to be compared with the classes anew.
+    /// Returns a counter that changes whenever agents' eligibility for the classes must be
+    /// recomputed.
     pub(crate) fn state(&self) -> u64 {
         self.state
     }
 
-    /// Agents' profiles have changed.
+    /// Records that agent profiles have changed.
     pub(crate) fn profiles_changed(&mut self) {
         self.state += 1;
     }
 
-    /// Something about the work in this class changed, so that a search may find a match.
+    /// Marks a class for matching because its conversations have changed.
     pub(crate) fn reopen(&mut self, id: ClassId) {
         self.mark_open(id);
     }
 
-    /// Every class may have become matchable.
+    /// Marks every class for matching.
     pub(crate) fn reopen_all(&mut self) {
         let ids: Vec<ClassId> = self.iter().map(|(id, _)| id).collect();
         for id in ids {
@@ -454,7 +475,7 @@ impl Classes {
         &self.open
     }
 
-    /// A search found no match in these.
+    /// Clears the `dirty` flag of classes in which a search found no match.
     pub(crate) fn close(&mut self, ids: &[ClassId]) {
         for id in ids {
             if let Some(class) = self.get_mut(*id) {
@@ -466,7 +487,8 @@ impl Classes {
 }
 
 impl State {
-    /// Makes the class of another cell's work known, where somebody may serve it: whoever is free for it is found there.
+    /// Creates the routing class for another cell's request if a local agent could serve it, so
+    /// that available agents can be looked up.
     pub(crate) fn know_class(&mut self, needs: &Needs) {
         let work = (&needs.queue, needs.widened, &needs.residency);
         if needs.who == Who::Anybody && self.is_anybody_there(work, There::Serves, &[]) {
@@ -481,7 +503,7 @@ impl State {
         }
     }
 
-    /// The class of work of a kind; made known on first need.
+    /// Returns the routing class for a kind of work, creating it on first use.
     pub(crate) fn class_for(&mut self, kind: &WorkKind) -> ClassId {
         if let Some(found) = self.derived.classes.cached(kind) {
             return found;

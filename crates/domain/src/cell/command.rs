@@ -1,6 +1,7 @@
-//! What can be asked of a cell: one closed enum.
-//! Promise: a command holds everything that its decision needs beside the state.
-//! Not here: the decisions.
+//! The commands that a cell accepts, as one closed enum.
+//!
+//! A command carries every input that its decision needs other than the state. The decisions are in
+//! `decide`.
 
 mod across;
 mod group;
@@ -30,132 +31,143 @@ pub use pass_on::{AgentTarget, Assign, Requeue, Target, Transfer};
 pub use shift::SetShift;
 pub use widen::WidenQueue;
 
-/// One entry of a cell's log.
+/// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The leader's cell time at proposing; `apply` takes max(now, at).
+    /// The leader's cell time when it proposed the entry. `apply` uses the later of this and the
+    /// current cell time.
     pub at: CellTime,
-    /// The leader's wall clock in Unix milliseconds, for display alone.
+    /// The leader's wall clock in Unix milliseconds, used only for display.
     pub wall_ms: u64,
-    /// What is asked.
+    /// The command to apply.
     pub command: Command,
 }
 
-/// A command.
+/// A command for the ACD state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// A leader's first entry in its term: the barrier. Proposed by the leader.
+    /// A leader's first entry in its term, which acts as a barrier. Proposed by the leader.
     LeaderStarted(LeaderStarted),
     /// Fires at most 256 due deadlines. Proposed by the leader.
     Tick(Tick),
-    /// Goes on matching where `more_due` is set. Proposed by the leader.
+    /// Continues matching while `more_due` is set. Proposed by the leader.
     MatchMore,
-    /// Raises the machine version in force; a lower one changes nothing. Proposed by the leader when
-    /// every voter's program knows it.
+    /// Raises the active machine version; a lower version is ignored. Proposed by the leader once
+    /// every voter's binary supports it.
     RaiseVersion(MachineVersion),
-    /// The cell holds these buckets of regions of which it was told nothing yet. Proposed by the leader, from the control
-    /// group.
+    /// Assigns customer buckets to the cell, for regions that it has no assignment for yet.
+    /// Proposed by the leader from the control group's state.
     HoldBuckets(Arc<HeldBuckets>),
-    /// Brings a floor plan into force. Proposed by the leader.
+    /// Activates a routing configuration. Proposed by the leader.
     AdoptPlan(VersionedPlan),
-    /// Opens a conversation, or finds the customer's open one (rule 7).
+    /// Opens a conversation, or returns the customer's open conversation if there is one (rule 7).
     Open(Open),
-    /// The first words of a conversation that was opened without any find its queue. Proposed by the leader.
+    /// Classifies a conversation that was opened without a message, using the customer's first
+    /// message. Proposed by the leader.
     Sort(Sort),
-    /// Stores a message.
+    /// Adds a message to a conversation.
     Send(Send),
-    /// The customer's client came or went. Proposed by the leader on a change.
+    /// Records that the customer's client connected or disconnected. Proposed by the leader.
     CustomerPresence(CustomerPresence),
     /// Ends a conversation.
     Close(Close),
-    /// Rates a closed or closing conversation.
+    /// Records the customer's rating of a conversation that is closed or in wrap-up.
     Rate(Rate),
-    /// A bot gives the conversation to people.
+    /// Hands a conversation from a bot to human agents.
     HandOff(HandOff),
-    /// An agent logs in, or a device joins or resumes the session.
+    /// Signs an agent in, or adds or reconnects a device to their session.
     LogIn(LogIn),
-    /// An agent logs out, or one device leaves the session.
+    /// Signs an agent out, or removes one device from their session.
     LogOut(LogOut),
-    /// What the agent chose.
+    /// Sets an agent's status.
     SetIntent(SetIntent),
-    /// What becomes the intent when the present work has ended.
+    /// Sets the status that takes effect when an agent's current work ends.
     SetNextStatus(SetIntent),
-    /// A supervisor puts an agent into another group for now.
+    /// Temporarily changes an agent's team, pool or skills. Sent by a supervisor.
     SetGroup(SetGroup),
-    /// The lease of an agent changed. Proposed by the leader.
+    /// Changes an agent's lease state. Proposed by the leader.
     Lease(Lease),
-    /// The agent's client shows an offer.
+    /// Acknowledges that the agent's client is displaying an offer.
     OfferShown(OfferRef),
-    /// The agent takes an offer.
+    /// Accepts an offer.
     Accept(Accept),
-    /// The agent passes an offer by.
+    /// Declines an offer.
     Decline(Decline),
-    /// A remark that customers never see.
+    /// Adds an internal note, which customers never see.
     Note(Note),
-    /// The agent puts a conversation on hold; its units are freed.
+    /// Puts a conversation on hold and frees the agent's capacity.
     Hold(OwnerAct),
-    /// The agent takes it up again.
+    /// Resumes a conversation that is on hold.
     Resume(OwnerAct),
-    /// The agent or a supervisor passes it on.
+    /// Transfers a conversation. Sent by its agent or a supervisor.
     Transfer(Transfer),
-    /// The agent has finished after-contact work.
+    /// Ends the agent's wrap-up (after-contact work).
     FinishWrapUp(OwnerAct),
-    /// A supervisor puts a quarantined conversation back in its line at its old place.
+    /// Returns a quarantined conversation to its previous queue position. Sent by a supervisor.
     Release(Release),
-    /// What was sealed up to an entry leaves the state. Proposed by the leader when a majority of the
-    /// voters' archives, on two sites at least, hold it.
+    /// Removes the conversations sealed up to a log index from the state. Proposed by the leader
+    /// once the archives of a majority of voters, on at least two sites, have stored them.
     ArchivedUpto(ArchivedUpto),
-    /// What a majority of the voters had at one index. Proposed by the leader.
+    /// Records the hashes that a majority of voters had at one log index. Proposed by the leader.
     Checkpoint(Mark),
-    /// A supervisor takes a conversation from its agent, back to its line at its old place.
+    /// Takes a conversation from its agent and returns it to its previous queue position. Sent by a
+    /// supervisor.
     Requeue(Requeue),
-    /// A supervisor names the agent who is asked for waiting work.
+    /// Directs a waiting conversation to a specific agent. Sent by a supervisor.
     Assign(Assign),
-    /// A supervisor stops a queue: it takes nothing new and offers nothing.
+    /// Pauses a queue, so that it accepts no new conversations and makes no offers. Sent by a
+    /// supervisor.
     PauseQueue(QueueAct),
-    /// A supervisor lets a queue go on that a supervisor has stopped.
+    /// Resumes a queue that a supervisor paused. Sent by a supervisor.
     ResumeQueue(QueueAct),
-    /// An agent's shift ends soon, is over or has begun. Proposed by the leader.
+    /// Records that an agent's shift has started, ends soon or has ended. Proposed by the leader.
     SetShift(SetShift),
-    /// Steps of a queue's widening hold for everybody who waits in it. Proposed by the leader.
+    /// Applies overflow steps to all conversations waiting in a queue. Proposed by the leader.
     WidenQueue(WidenQueue),
-    /// An agent of another cell is wanted for waiting work. Proposed by the leader.
+    /// Starts a remote agent request for a waiting conversation. Proposed by the leader.
     StartClaim(StartClaim),
-    /// What the agent's cell said to a claim. Proposed by the leader.
+    /// Records the other cell's reply to a remote agent request. Proposed by the leader.
     ClaimAnswered(ClaimAnswered),
-    /// A claim took too long: another one may start. Proposed by the leader.
+    /// Cancels a remote agent request that timed out, so that another can start. Proposed by the
+    /// leader.
     AbandonClaim(OfferId),
-    /// The agent's cell has logged that a claim is settled. Proposed by the leader.
+    /// Records that the agent's cell has committed the release of a reservation. Proposed by the
+    /// leader.
     ClaimSettled(OfferId),
-    /// Another cell wants an agent of this one. Proposed by the leader when that cell asks.
+    /// Reserves a local agent for another cell. Proposed by the leader at that cell's request.
     Reserve(Reserve),
-    /// Another cell no longer holds an agent of this one. Proposed by the leader when that cell says so.
+    /// Releases another cell's reservation on a local agent. Proposed by the leader at that cell's
+    /// request.
     Settle(Settle),
-    /// An agent of another cell is silent or gone. Proposed by the leader when that cell says so.
+    /// Records that a remote agent is unresponsive, gone or back. Proposed by the leader when the
+    /// agent's cell reports it.
     AgentAway(AgentAway),
-    /// Customers of a region begin their conversations in another cell from now on; what is open here stays. Proposed by
-    /// the leader when the control group asks.
+    /// Hands a region to another cell, where its customers start new conversations from now on.
+    /// Open conversations stay here. Proposed by the leader at the control group's request.
     GiveRegion(SiteId),
-    /// Customers of a region begin their conversations here. Proposed by the leader when the cell that had them says so.
+    /// Takes over a region, so that its customers start new conversations here. Proposed by the
+    /// leader at the previous cell's request.
     TakeRegion(Arc<TakeRegion>),
-    /// Agents belong to another cell, if they are logged out and have no work. Proposed by the leader when the control
-    /// group asks.
+    /// Hands agents to another cell if they are signed out and have no work. Proposed by the leader
+    /// at the control group's request.
     GiveAgents(GiveAgents),
 }
 
-/// A leader's first entry.
+/// The first entry of a leader's term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderStarted {
-    /// The leader's wall clock, Unix milliseconds.
+    /// The leader's wall clock, in Unix milliseconds.
     pub wall_ms: u64,
-    /// How long the leader saw no leader before itself, in milliseconds.
+    /// How long the cell had no leader before this one, as observed by the new leader, in
+    /// milliseconds.
     pub without_leader_ms: u64,
-    /// Whether all voters had restarted, so that the wall clock may move cell time (24 h at most).
+    /// Whether all voters restarted. If so, cell time may advance by the elapsed wall clock time,
+    /// up to 24 hours.
     pub after_restart_of_all: bool,
 }
 
-/// The one list of commands that name a conversation by its id, for reading it and for writing it.
-/// Without a wildcard, so that a new command is missed by the compiler and not by those who ask.
+/// Borrows the conversation ID of a command, either shared or mutably. The match has no wildcard,
+/// so adding a command causes a compile error here.
 macro_rules! named {
     ($command:expr, $($how:tt)+) => {
         match $command {
@@ -210,110 +222,116 @@ macro_rules! named {
 }
 
 impl Command {
-    /// The conversation that it names by its id; one that answers an offer names none.
+    /// Returns the ID of the conversation that the command targets. Returns `None` for other
+    /// commands, including responses to offers.
     pub fn conversation(&self) -> Option<ConversationId> {
         named!(self, &).copied()
     }
 
-    /// The same command for the conversation in which the named one goes on; `None` where it names none.
+    /// Redirects the command to the continuation conversation `next`. Returns `None` if the command
+    /// does not target a conversation.
     #[must_use]
     pub fn for_episode(mut self, next: ConversationId) -> Option<Self> {
         *named!(&mut self, &mut)? = next;
         Some(self)
     }
 
-    /// A tick that finds every agent within reach.
+    /// Returns a tick that treats every agent as reachable.
     pub fn tick() -> Self {
         Self::Tick(Tick::default())
     }
 }
 
-/// Fires what is due.
+/// The command that fires due deadlines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tick {
-    /// Agents whose clients' edges the leader cannot reach, or whose site is degraded: an offer that lapses was not missed.
+    /// Agents whose edge the leader cannot reach, or whose site is degraded. Their expired offers
+    /// do not count as missed.
     pub unreachable: Vec<AgentId>,
 }
 
-/// Who speaks or acts in a conversation, with what fences it.
+/// The party that acts in a conversation, with its fencing tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Actor {
     /// The conversation's customer.
     Customer,
-    /// The agent who owns it.
+    /// The agent who owns the conversation.
     Agent {
-        /// Who.
+        /// The ID of the agent.
         agent: AgentId,
-        /// The login.
+        /// The agent's session.
         session: Session,
-        /// The epoch in which the agent speaks.
+        /// The owner epoch that fences the agent's action.
         owner_epoch: OwnerEpoch,
     },
     /// A bot.
     Bot {
-        /// The epoch in which the bot speaks.
+        /// The owner epoch that fences the bot's action.
         owner_epoch: OwnerEpoch,
     },
     /// A supervisor or operator.
     Staff {
-        /// Who.
+        /// The ID of the supervisor or operator.
         staff: StaffId,
     },
 }
 
-/// The client that made a message and its own counter: order is promised per instance.
+/// The client device that sent a message, with its message counter. Message order is guaranteed per
+/// device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// The device.
+    /// The ID of the device.
     pub device: DeviceId,
-    /// Counts the device's messages from 1.
+    /// The device's message counter, starting at 1.
     pub counter: u64,
 }
 
-/// Stores a message.
+/// The command that adds a message to a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Send {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// The message's id.
+    /// The idempotency key, which is also the ID of the message.
     pub request_id: RequestId,
-    /// Who wrote it.
+    /// The author of the message.
     pub author: Actor,
-    /// The message.
+    /// The message content.
     pub body: Body,
-    /// When the client says that it was written, Unix milliseconds, 0 for unknown.
+    /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
-    /// Which client made it.
+    /// The client device that sent the message.
     pub instance: Option<Instance>,
 }
 
-/// Whether a customer's client can be reached.
+/// The command that records whether a customer's client is connected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CustomerPresence {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Whether a client is attached.
+    /// Whether a client is connected.
     pub attached: bool,
-    /// Gone by our fault: the longer grace holds.
+    /// Whether an outage on our side caused the disconnect, in which case the longer abandon
+    /// timeout applies.
     pub our_fault: bool,
 }
 
-/// Ends a conversation.
+/// The command that ends a conversation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Close {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who ends it.
+    /// The party that ends the conversation.
     pub by: Actor,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub reason: String,
-    /// The agent asks for after-contact work; matters only where the queue's mode is on request.
+    /// Whether the agent requests wrap-up time. Only used if the queue's wrap-up mode is on
+    /// request.
     pub wrap_up: bool,
 }
 
-/// Without the words of the reason.
+/// Omits the reason text.
 impl fmt::Debug for Close {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Close")
@@ -325,20 +343,20 @@ impl fmt::Debug for Close {
     }
 }
 
-/// Rates a conversation.
+/// The command that rates a conversation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Rate {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// 1 to 5.
+    /// The score, from 1 to 5.
     pub score: u32,
-    /// Free words, at most 4 KiB.
+    /// A free-text comment, at most 4 KiB.
     pub comment: String,
 }
 
-/// Without the words of the comment.
+/// Omits the comment text.
 impl fmt::Debug for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rate")
@@ -349,183 +367,187 @@ impl fmt::Debug for Rate {
     }
 }
 
-/// A bot gives the conversation to people.
+/// The command that hands a conversation from a bot to human agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandOff {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The epoch in which the bot spoke.
+    /// The owner epoch that fences the bot's action.
     pub owner_epoch: OwnerEpoch,
 }
 
-/// What an agent chose.
+/// An agent's status: whether they accept new work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Intent {
-    /// Takes work.
+    /// The agent accepts new work.
     Ready,
-    /// Takes none, for a reason.
+    /// The agent does not accept new work.
     NotReady {
         /// The reason, at most 128 bytes.
         reason: String,
     },
 }
 
-/// An agent's device asks for a session.
+/// The command that signs in an agent's device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogIn {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The device.
+    /// The device that is signing in.
     pub device: DeviceId,
-    /// The session that the device believes in; `None` at a first login.
+    /// The session that the device wants to resume, or `None` on a first sign-in.
     pub session: Option<Session>,
-    /// The intent of a new session; an existing one keeps its own.
+    /// The initial status for a new session. An existing session keeps its status.
     pub intent: Intent,
-    /// The site of the edge that took the call.
+    /// The site of the edge that received the request.
     pub site: SiteId,
-    /// The agent's seat in this cell: the entry of the control group that gave it, 0 where the site alone says it.
+    /// The agent's placement in this cell: the index of the control group entry that assigned it,
+    /// or 0 if it follows from the agent's site.
     pub seat: LogIndex,
 }
 
-/// A device or the whole agent leaves.
+/// The command that signs out one device or ends an agent's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogOut {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The session.
+    /// The agent's session.
     pub session: Session,
-    /// Only this device; `None` ends the session.
+    /// The device to sign out, or `None` to end the whole session.
     pub device: Option<DeviceId>,
 }
 
-/// An agent's or a supervisor's choice for an agent.
+/// The command that sets an agent's status. Sent by the agent or a supervisor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetIntent {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The session; `None` when a supervisor sets it.
+    /// The agent's session, or `None` if a supervisor sets the status.
     pub session: Option<Session>,
-    /// The supervisor, if one sets it.
+    /// The supervisor who sets the status, if any.
     pub staff: Option<StaffId>,
-    /// The choice.
+    /// The new status.
     pub intent: Intent,
-    /// Why a supervisor sets it, for the record; at most 1 KiB, empty where the agent sets it.
+    /// The supervisor's reason, at most 1 KiB. Empty if the agent sets the status.
     pub why: String,
 }
 
-/// A change of an agent's lease.
+/// The command that changes an agent's lease state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The session that it speaks of; another one makes it void.
+    /// The session that the change applies to. The command has no effect on any other session.
     pub session: Session,
-    /// The new state.
+    /// The new lease state.
     pub state: LeaseState,
-    /// Silent by our fault (no connection to the client's edge): counts against nobody.
+    /// Whether an outage on our side (no connection to the client's edge) caused the silence. If
+    /// so, it is not counted against the agent.
     pub our_fault: bool,
 }
 
-/// Whether an agent's client is alive.
+/// The liveness of an agent's client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaseState {
-    /// Heard from in time.
+    /// The client's heartbeats arrive on time.
     Alive,
-    /// Silent for a while: no new offers, open ones are rescinded.
+    /// The client has been silent briefly. The agent gets no new offers, and open offers are
+    /// rescinded.
     Suspect,
-    /// Silent for long: the policy of each conversation's queue decides; `our_fault` counts against nobody.
+    /// The client has been silent for a long time. Each conversation is handled by its queue's
+    /// `on_agent_lost` policy. The agent is not penalized if `our_fault` is set.
     Lost,
-    /// Logged out by silence: the session ends.
+    /// The client has been silent for so long that the session ends.
     Gone,
 }
 
-/// An offer, as its agent names it.
+/// Identifies an offer and the agent session that responds to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OfferRef {
-    /// The offer.
+    /// The ID of the offer.
     pub offer: OfferId,
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The login.
+    /// The agent's session.
     pub session: Session,
 }
 
-/// Takes an offer.
+/// The command that accepts an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accept {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The offer, agent and login.
+    /// The offer and the responding agent session.
     pub offer: OfferRef,
-    /// The conversation's epoch that the offer named.
+    /// The conversation's owner epoch, as given in the offer.
     pub owner_epoch: OwnerEpoch,
 }
 
-/// Passes an offer by.
+/// The command that declines an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decline {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// The offer, agent and login.
+    /// The offer and the responding agent session.
     pub offer: OfferRef,
-    /// Why, at most 128 bytes.
+    /// The reason for declining, at most 128 bytes.
     pub reason: String,
 }
 
-/// A remark that customers never see.
+/// The command that adds an internal note, which customers never see.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who wrote it; never the customer.
+    /// The author of the note. Never the customer.
     pub author: Actor,
-    /// The remark.
+    /// The note content.
     pub body: Body,
 }
 
-/// An act of the owner in a conversation.
+/// An action by a conversation's owner: hold, resume or finish wrap-up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnerAct {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who acts.
+    /// The party that performs the action.
     pub by: Actor,
 }
 
-/// Puts a quarantined conversation back.
+/// The command that returns a quarantined conversation to its queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who did it.
+    /// The supervisor who lifts the quarantine.
     pub staff: StaffId,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub reason: String,
 }
 
-/// Stops a queue, or lets it go on.
+/// The command that pauses or resumes a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueAct {
-    /// The queue.
+    /// The ID of the queue.
     pub queue: QueueId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who does it.
+    /// The supervisor who pauses or resumes the queue.
     pub staff: StaffId,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub reason: String,
 }

@@ -1,7 +1,10 @@
-//! How many conversations outsourcers have, at a time and within an hour: a site's contract may limit them together.
-//! Promise: the counts follow the agents' loads and records in the same step, and so does who may have more; neither takes longer
-//! where more outsourcers work. Whoever has one now has it within the hour, so that no hour ends with more than was agreed.
-//! Not here: what one agent can hold (`capacity`). An agent of a site belongs to one cell, so that nobody else counts.
+//! Outsourcer contract limits: the number of conversations that a site's outsourced agents may have
+//! in total, concurrently and per hour.
+//!
+//! The counts, and the set of agents who may take more work, are updated in the same step as the
+//! agents' loads and records. The cost of an update does not grow with the number of agents.
+//! Current conversations also count toward the hourly limit, so no hour exceeds it. All agents of a
+//! site belong to one cell, so only that cell needs to count. See `capacity` for per-agent limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,8 @@ use crate::ids::{AgentId, QueueId, SiteId};
 use crate::plan::Pool;
 
 impl State {
-    /// How many more conversations outsourcers of a site may have; `None` where nothing limits them.
+    /// Returns how many more conversations a site's outsourced agents may take, or `None` if there
+    /// is no limit.
     fn left_by_contract(&self, site: &SiteId) -> Option<u32> {
         let found = self.plan()?.sites.get(site);
         let found = found.filter(|_| !planted(Mutant::ContractIgnored))?;
@@ -33,7 +37,7 @@ impl State {
         at_once.into_iter().chain(by_hour).min()
     }
 
-    /// Whether what an agent handles counts for an hour: the agent is an outsourcer with such a contract.
+    /// Returns true if an agent is outsourced under a contract with an hourly limit.
     pub(crate) fn is_counted_by_hour(&self, name: &AgentId) -> bool {
         let agent = self.agents.get(name);
         let outsourcer = agent.filter(|agent| agent.profile.pool == Pool::Outsourcer);
@@ -41,19 +45,22 @@ impl State {
         site.is_some_and(|site| site.outsourced_per_hour.is_some())
     }
 
-    /// Whether an agent gets no more work because the outsourcers of the site have as much as their contract allows.
+    /// Returns true if an agent can take no more work because their site's contract limit is
+    /// reached.
     pub(crate) fn is_contract_full(&self, agent: &Agent) -> bool {
         self.is_contract_full_with(agent, 0)
     }
 
-    /// The same for an agent with this load: one step may give an agent more conversations than are counted.
+    /// Like `is_contract_full`, but for the given load. Within one step, an agent may have
+    /// conversations that are not counted yet.
     pub(crate) fn is_contract_full_beside(&self, agent: &Agent, load: &Load) -> bool {
         let index = self.derived.agents.get(&agent.name);
         let counted = index.map_or(0, |index| index.load.count);
         self.is_contract_full_with(agent, load.count.saturating_sub(counted))
     }
 
-    /// Whether a conversation is with somebody who works by the contract of this outsourcer: passed on it is one still.
+    /// Returns true if a conversation is already held by an agent under the same contract as
+    /// `agent`. A transfer between them does not change the count.
     pub(crate) fn is_by_contract_of(&self, agent: &Agent, conversation: &Conversation) -> bool {
         let site = &agent.profile.site;
         let mut holders = conversation.phase.taken();
@@ -69,7 +76,8 @@ impl State {
         profile.pool == Pool::Outsourcer && left.is_some_and(|left| left <= more)
     }
 
-    /// Sites with a contract by which somebody here works, or has within the hour that it counts.
+    /// Returns the sites with a contract that is in use: an outsourced agent is signed in, has work
+    /// or has handled a conversation in the last hour.
     pub(crate) fn contracts_at_work(&self) -> BTreeSet<&SiteId> {
         if !self.is_since(CONTRACTS_SINCE) {
             return BTreeSet::new();
@@ -86,7 +94,7 @@ impl State {
         sites
     }
 
-    /// The refusal of more work for an agent for that reason.
+    /// Returns the refusal for an agent whose contract limit is reached, or `None` if it is not.
     pub(crate) fn refused_by_contract(&self, name: &AgentId) -> Option<Refusal> {
         let agent = self.agents.get(name)?;
         let site = &agent.profile.site;
@@ -101,7 +109,7 @@ impl State {
         })
     }
 
-    /// Whether a contract limits what an agent and others have together.
+    /// Returns true if an agent is subject to a contract limit.
     pub(crate) fn has_contract(&self, name: &AgentId) -> bool {
         let agent = self.agents.get(name);
         agent.is_some_and(|agent| {
@@ -110,7 +118,8 @@ impl State {
         })
     }
 
-    /// Counts what an agent has by now, and has handled within the hour.
+    /// Updates the site totals with an agent's current conversations and those handled in the last
+    /// hour.
     pub(crate) fn count_outsourced(&mut self, agent: &Agent, index: &mut AgentIndex) {
         let is_outsourced = agent.profile.pool == Pool::Outsourcer;
         let at_site =
@@ -125,7 +134,7 @@ impl State {
         }
     }
 
-    /// An agent's record is gone, and with it what counted for the hour.
+    /// Removes a deleted agent's hourly usage from the site totals.
     pub(crate) fn forget_outsourced(&mut self, index: &mut AgentIndex) {
         let sums = &mut self.derived.outsourced_lately;
         let changed = recount(sums, &mut index.outsourced_lately, None);
@@ -134,8 +143,8 @@ impl State {
         }
     }
 
-    /// Notes whether the outsourcers of a site may have more. Once they may again, what waits for one of them alone is looked at,
-    /// too.
+    /// Updates whether a site's contract limit is reached. When the site drops below the limit, its
+    /// agents' personal queues are also marked for matching.
     fn note_contract(&mut self, site: &SiteId) {
         let is_full = self.left_by_contract(site) == Some(0);
         if is_full == self.derived.classes.full_contracts().contains(site) {
@@ -157,7 +166,8 @@ impl State {
         self.derived.own_lines_open.extend(waited_for);
     }
 
-    /// The same for all sites: a floor plan may bring other contracts.
+    /// Updates the contract state of all sites, because a new routing configuration may change the
+    /// limits.
     pub(crate) fn note_contracts(&mut self) {
         let sites = self.plan().into_iter().flat_map(|plan| plan.sites.keys());
         let sites = sites.chain(self.derived.classes.full_contracts());
@@ -167,7 +177,8 @@ impl State {
         }
     }
 
-    /// How many more conversations agents could take together, as far as contracts let them, who could take so many each.
+    /// Sums the given agents' spare capacities, capping each site's outsourced agents at their
+    /// contract limit.
     pub(crate) fn within_contracts<'s>(
         &'s self,
         rooms: impl Iterator<Item = (&'s Agent, u32)>,
@@ -186,8 +197,8 @@ impl State {
         bound.fold(free, u32::saturating_add)
     }
 
-    /// How many more conversations of a queue the free agents of a class could take together, as far as their shifts and
-    /// contracts let them.
+    /// Returns how many more conversations from `queue` the available agents of a class could take
+    /// in total, given their shifts and contract limits.
     pub(crate) fn room_in(&self, id: ClassId, class: &Class, queue: &QueueId) -> u32 {
         let late = self.derived.classes.late_for(queue);
         let late = late.filter_map(|agent| {
@@ -208,7 +219,8 @@ impl State {
     }
 }
 
-/// What one agent adds to the sum of a site is this by now. Tells the sites whose sums have changed.
+/// Replaces one agent's contribution to the per-site totals. Returns the sites whose totals
+/// changed.
 fn recount(
     sums: &mut BTreeMap<SiteId, u32>,
     counted: &mut Option<(SiteId, u32)>,

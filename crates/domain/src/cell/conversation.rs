@@ -1,6 +1,7 @@
-//! A conversation's record: one customer's exchange from open to closed.
-//! Promise: a plain value; its phase alone says who owns it and whether units are taken.
-//! Not here: how it changes (`decide`, `evolve`).
+//! The conversation record: one customer's contact, from open to close.
+//!
+//! The record is a plain value. Its phase alone determines who owns it and whether it uses agent
+//! capacity. See `decide` and `evolve` for how it changes.
 
 use std::sync::Arc;
 
@@ -15,207 +16,220 @@ use crate::ids::{
 };
 use crate::plan::{CustomerAttribute, QueuePlan, Requirement, Urgency, WrapUpMode};
 
-/// Items and remarks of one conversation, of whatever kind; a message or an act of its owner beyond
-/// them opens a linked episode in the same entry, a remark is refused.
+/// Maximum number of transcript items and internal notes in one conversation.
+///
+/// At the limit, a message or an owner action opens a linked continuation conversation in the same
+/// log entry, and a note is refused.
 pub const ITEMS_MAX: usize = 2_000;
-/// Further items for what happens without an act that could open the next episode: an accept, a
-/// deadline, a lost agent. Beyond them such changes take place without an item; only the end is
-/// always written.
+/// Extra items allowed beyond `ITEMS_MAX` for changes that cannot open a continuation, such as an
+/// accept, a deadline or a lost agent.
+///
+/// Once these are used up, such changes still happen but add no item. The closing item is always
+/// written.
 pub const ITEMS_RESERVE: usize = 64;
-/// Bytes of texts and remarks of one conversation; more open a linked episode in the same entry.
+/// Maximum total size in bytes of one conversation's messages and notes. Exceeding it opens a
+/// linked continuation conversation in the same log entry.
 pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Agents that one conversation passes over at a time; the oldest goes first.
+/// Maximum number of agents that one conversation skips at a time. The oldest entry is evicted
+/// first.
 pub const PASSED_OVER_MAX: usize = 16;
 
-/// One conversation.
+/// The stored state of one conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conversation {
-    /// Its id: the cell and the log index of its opening.
+    /// The ID of the conversation: its cell and the log index at which it was opened.
     pub id: ConversationId,
-    /// Its tenant.
+    /// The tenant that the conversation belongs to.
     pub tenant: TenantId,
-    /// The channel account on which the customer writes.
+    /// The channel account that the customer contacted.
     pub account: AccountId,
-    /// The customer on that account.
+    /// The customer's key on that account.
     pub customer: CustomerKey,
-    /// The customer's name for agents to read, may be empty.
+    /// The customer's name as shown to agents. May be empty.
     pub display_name: Box<str>,
-    /// The channel.
+    /// The channel of the conversation.
     pub channel: ChannelId,
-    /// The site whose edge took the first call.
+    /// The site of the edge that received the opening request.
     pub site: SiteId,
     /// The customer's language.
     pub language: Option<LanguageId>,
-    /// Topics, at most 16.
+    /// The conversation's topics, at most 16.
     pub topics: Box<[Box<str>]>,
-    /// What else is known of the customer, at most 16.
+    /// The customer's attributes, at most 16.
     pub attributes: Box<[CustomerAttribute]>,
-    /// Whether the customer's first words are still to find the queue: it was opened without any, and no queue was asked for.
+    /// Whether the customer's first message has yet to select the queue. True if the conversation
+    /// was opened with neither a message nor a requested queue.
     pub unsorted: bool,
-    /// The episode before this one.
+    /// The customer's previous conversation, if any.
     pub previous: Option<ConversationId>,
-    /// The episode in which this one goes on, because it was full.
+    /// The conversation that continues this one because this one became full.
     pub continued_to: Option<ConversationId>,
-    /// When it was opened: the first clock.
+    /// When the conversation was opened.
     pub created_at: CellTime,
-    /// The leader's wall clock then, Unix milliseconds, for display.
+    /// The leader's wall clock when the conversation was opened, in Unix milliseconds, for display.
     pub created_wall_ms: u64,
-    /// When it first entered a line: with the boost its place, which nothing resets.
+    /// When the conversation first entered a queue. Together with the boost, this determines its
+    /// queue position. It is never reset.
     pub aged_from: CellTime,
-    /// When it entered its present queue: the second clock.
+    /// When the conversation entered its current queue.
     pub entered_at: CellTime,
-    /// Its queue.
+    /// The conversation's current queue.
     pub queue: QueueId,
-    /// The plan in force when it entered the queue: timers, texts and objective are read there.
+    /// The routing configuration version that was active when the conversation entered its queue.
+    /// Its timers, texts and service level target come from this version.
     pub pinned: PlanVersion,
-    /// The plan by whose requirements it stands in its line.
+    /// The routing configuration version whose requirements determine the conversation's routing
+    /// class.
     pub classed_by: PlanVersion,
-    /// How many steps of its queue's widening hold for it: more agents may serve it with each.
+    /// The number of overflow steps that apply. Each step makes more agents eligible.
     pub widened: u8,
-    /// What an agent must have in place of what that step requires: whom the floor plan before the one in force let in
-    /// stays in, until a step does.
+    /// Requirements carried over from an earlier routing configuration, which replace those of the
+    /// current overflow step. They keep previously eligible agents eligible until a step includes
+    /// them.
     pub let_in: Option<Arc<[Requirement]>>,
-    /// The agent who served the customer last, where its first queue lets returning customers wait for that agent.
+    /// The customer's last agent, if the conversation's first queue uses last-agent routing for
+    /// returning customers.
     pub served_by: Option<AgentId>,
-    /// Its strict class, fixed on entering the queue.
+    /// The strict priority class, fixed when the conversation enters a queue.
     pub urgency: Urgency,
-    /// The class that the intake table gave it, in place of that of every queue.
+    /// The priority class set by the intake table, which overrides that of any queue.
     pub urgency_asked: Option<Urgency>,
-    /// The boost that was asked for, in milliseconds: another queue may allow more of it.
+    /// The requested boost in milliseconds. It is kept because a later queue may have a higher cap.
     pub boost_asked_ms: u64,
-    /// Its boost in milliseconds: what was asked for, capped by the queue that it entered.
+    /// The effective boost in milliseconds: the requested boost, capped by the current queue.
     pub boost_ms: u64,
-    /// Where it stands.
+    /// The current lifecycle phase.
     pub phase: Phase,
-    /// Who may speak for our side.
+    /// The fencing token that determines which agent or bot may act in the conversation.
     pub owner_epoch: OwnerEpoch,
-    /// Set aside after a defect at this log index.
+    /// The log index at which a defect quarantined the conversation, if it is quarantined.
     pub quarantined: Option<LogIndex>,
-    /// Since when the customer's client is gone.
+    /// Set while the customer's client is disconnected.
     pub gone: Option<Gone>,
-    /// When it last came back from an agent or from being set aside, 0 for never: the time that a
-    /// customer who is gone has left counts from here at the earliest.
+    /// When the conversation last returned to a queue from an agent or from quarantine, or 0 if
+    /// never. A disconnected customer's abandon timeout starts no earlier than this.
     pub returned_at: CellTime,
-    /// Whether the customer's client has ever been attached.
+    /// Whether the customer's client has ever connected.
     pub attached_once: bool,
-    /// Whether an agent has accepted it since it entered its present queue.
+    /// Whether an agent has accepted the conversation since it entered its current queue.
     pub answered: bool,
-    /// When an agent first wrote.
+    /// When an agent first sent a message.
     pub first_response_at: Option<CellTime>,
-    /// Milliseconds in which agents have worked on it so far.
+    /// The total handle time so far, in milliseconds.
     pub handled_ms: u64,
-    /// Agents who declined it and are not asked again for a while.
+    /// Agents who declined the conversation and are temporarily not offered it again.
     pub passed_over: Vec<PassedOver>,
-    /// The transcript; the item with sequence n is at n - 1.
+    /// The transcript. The item with sequence number n is at index n - 1.
     pub items: Items,
-    /// Remarks, never shown to the customer; the one with number n is at n - 1.
+    /// Internal notes, which the customer never sees. The note with number n is at index n - 1.
     pub remarks: Vec<Arc<RemarkItem>>,
-    /// How many of the items are messages.
+    /// The number of transcript items that are messages.
     pub messages: u32,
-    /// Bytes of messages and remarks.
+    /// The total size of the messages and notes, in bytes.
     pub message_bytes: u64,
-    /// Answers given within ten minutes, messages' apart.
+    /// Idempotency records for the requests of the last ten minutes, except messages.
     pub requests: Vec<Remembered>,
-    /// The last routing decisions, oldest first.
+    /// The most recent routing decisions, oldest first.
     pub receipts: Vec<Arc<Receipt>>,
     /// The customer's rating.
     pub rating: Option<Box<Rating>>,
-    /// The time under which it stands in the deadline index: never later than its first due timer.
+    /// The time of the conversation's entry in the deadline index. Never later than its earliest
+    /// timer.
     pub deadline: Option<CellTime>,
 }
 
-/// Where a conversation stands.
+/// The lifecycle phase of a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Phase {
-    /// A bot speaks.
+    /// A bot is handling the conversation.
     Bot,
-    /// Waits in a line.
+    /// The conversation is waiting in a queue.
     Queued(Waiting),
-    /// Offered to an agent, or to several at once; their units are taken.
+    /// The conversation is offered to one or more agents, whose capacity is reserved.
     Offered(Offered),
-    /// An agent works on it.
+    /// An agent is handling the conversation.
     Active(Active),
-    /// Its agent waits for the customer, or it for its agent; units are free.
+    /// The conversation is on hold, waiting for the customer or for its agent. It uses no capacity.
     OnHold(OnHold),
-    /// After-contact work; units are still taken.
+    /// The agent is doing after-contact work. The conversation still uses capacity.
     WrapUp(WrapUp),
-    /// Ended.
+    /// The conversation has ended.
     Closed(Closed),
 }
 
-/// How a waiting conversation may be offered.
+/// The agent preference of a queued conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiting {
-    /// The agent who is asked first.
+    /// The preferred agent, who gets the offer first.
     pub prefer: Option<AgentId>,
-    /// Whether anybody else is asked at all.
+    /// Whether other agents may be offered the conversation.
     pub held: Held,
 }
 
 impl Waiting {
-    /// Anybody may get it.
+    /// No preference: any eligible agent may be offered the conversation.
     pub(crate) const FOR_ANYBODY: Self = Self {
         prefer: None,
         held: Held::No,
     };
 
-    /// The agent for whom alone it waits.
+    /// Returns the agent that the conversation is waiting for exclusively, if any.
     pub fn kept_for(&self) -> Option<&AgentId> {
         self.prefer.as_ref().filter(|_| self.held != Held::No)
     }
 }
 
-/// Whether a waiting conversation is kept for its preferred agent.
+/// Whether a queued conversation waits exclusively for its preferred agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Held {
-    /// Anybody may get it.
+    /// Any eligible agent may be offered the conversation.
     No,
-    /// Kept for a while.
+    /// The conversation waits for the preferred agent for a limited time.
     For {
-        /// From when.
+        /// When the exclusive period started.
         since: CellTime,
-        /// How long, in milliseconds.
+        /// The length of the exclusive period, in milliseconds.
         ms: u64,
     },
-    /// Waits in the agent's own line, as a transfer asked.
+    /// The conversation waits in the agent's personal queue, as requested by a transfer.
     OwnLine,
 }
 
-/// The open offers of a conversation: whoever accepts first has it.
+/// The open offers of a conversation. The first agent to accept gets the conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offered {
-    /// When they were made, all in one step.
+    /// When the offers were made. All are made in the same step.
     pub made_at: CellTime,
-    /// They lapse after this many milliseconds.
+    /// The offers expire after this many milliseconds.
     pub period_ms: u64,
-    /// The agent who would have been asked first, kept for the way back to the line.
+    /// The preferred agent, saved in case the conversation returns to its queue.
     pub prefer: Option<AgentId>,
-    /// To whom: one agent at least, in the order in which they would have been asked one after the other.
+    /// The offers in the order of the agents' rank. Never empty.
     pub to: Vec<Offer>,
 }
 
 /// An open offer to one agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
-    /// Its id.
+    /// The ID of the offer.
     pub id: OfferId,
-    /// Whose it is.
+    /// The agent who received the offer.
     pub agent: AgentId,
-    /// The login to which it was made.
+    /// The agent session that the offer was made to.
     pub session: Session,
-    /// When the agent's client said that it shows it.
+    /// When the agent's client acknowledged that it is displaying the offer.
     pub shown_at: Option<CellTime>,
-    /// Units taken.
+    /// The number of capacity units reserved.
     pub units: u32,
 }
 
 impl Offered {
-    /// The open offer to an agent.
+    /// Returns the open offer to `agent`, if any.
     pub fn to_agent(&self, agent: &AgentId) -> Option<&Offer> {
         self.to.iter().find(|offer| offer.agent == *agent)
     }
 
-    /// What stays open when some of them end; `None` where they were the last.
+    /// Returns the offers that remain after removing `ended`, or `None` if none remain.
     pub(crate) fn without(&self, ended: &[&Offer]) -> Option<Self> {
         let is_left = |offer: &&Offer| ended.iter().all(|ended| ended.id != offer.id);
         let left = self.to.iter().filter(is_left);
@@ -224,124 +238,126 @@ impl Offered {
     }
 }
 
-/// An agent works on it.
+/// The state of a conversation that an agent is handling.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Active {
-    /// The owner.
+    /// The agent who owns the conversation.
     pub agent: AgentId,
-    /// Since when.
+    /// When the agent accepted or last resumed the conversation.
     pub since: CellTime,
-    /// Units taken.
+    /// The number of capacity units in use.
     pub units: u32,
-    /// Whether the owner has written since then.
+    /// Whether the agent has sent a message since taking the conversation.
     pub replied: bool,
-    /// Since when the owner waits for the customer to write.
+    /// When the agent started waiting for the customer's next message.
     pub awaiting_customer: Option<CellTime>,
-    /// Milliseconds for which the first reply was due before `since`: a hold stops that clock and does
-    /// not set it back.
+    /// Milliseconds that the first-reply timer had run before `since`. A hold pauses the timer but
+    /// does not reset it.
     pub first_reply_spent_ms: u64,
-    /// The owner was told that the first reply is due.
+    /// Whether the agent was warned that the first reply is due.
     pub first_reply_warned: bool,
-    /// The owner was told that the customer is silent.
+    /// Whether the agent was warned that the customer is idle.
     pub silence_warned: bool,
-    /// The policy for a lost agent was applied.
+    /// Whether the queue's lost-agent policy has been applied.
     pub lost_handled: bool,
 }
 
-/// On hold.
+/// The state of a conversation that is on hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnHold {
-    /// The owner.
+    /// The agent who owns the conversation.
     pub agent: AgentId,
-    /// Since when.
+    /// When the hold started.
     pub since: CellTime,
-    /// Why.
+    /// The reason for the hold.
     pub reason: HoldReason,
-    /// Whether the owner had written by then: if not, a first reply is still due after the hold.
+    /// Whether the agent had sent a message before the hold. If not, a first reply is still due
+    /// afterward.
     pub replied: bool,
-    /// Milliseconds for which that reply had been due by then.
+    /// Milliseconds that the first-reply timer had run before the hold.
     pub first_reply_spent_ms: u64,
-    /// The owner had been told by then that it is due.
+    /// Whether the agent was warned before the hold that the first reply is due.
     pub first_reply_warned: bool,
 }
 
-/// After-contact work.
+/// The state of a conversation in wrap-up (after-contact work).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrapUp {
-    /// Who does it.
+    /// The agent who is doing the wrap-up.
     pub agent: AgentId,
-    /// Since when: the conversation ended for the customer then.
+    /// When wrap-up started, which is when the conversation ended for the customer.
     pub since: CellTime,
-    /// Units taken.
+    /// The number of capacity units in use.
     pub units: u32,
-    /// How it may end.
+    /// The wrap-up mode, which determines how wrap-up may end.
     pub mode: WrapUpMode,
-    /// It ends by itself after this many milliseconds, where the mode has an end.
+    /// Wrap-up ends automatically after this many milliseconds, if the mode has a time limit.
     pub limit_ms: u64,
 }
 
-/// Ended.
+/// The state of a conversation that has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Closed {
-    /// When.
+    /// When the conversation ended.
     pub at: CellTime,
-    /// How.
+    /// How the conversation ended.
     pub how: Ending,
-    /// Who ended it.
+    /// The party that ended the conversation.
     pub by: Author,
-    /// The agent who owned it last.
+    /// The last agent who owned the conversation.
     pub agent: Option<AgentId>,
-    /// The entry that sealed it: nothing of the record changes any more.
+    /// The log index at which the conversation was sealed. A sealed record never changes.
     pub sealed: Option<LogIndex>,
 }
 
 /// How a conversation ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// Somebody closed it.
+    /// A participant or supervisor closed the conversation.
     Closed,
     /// The customer left while waiting.
     Abandoned {
-        /// Sooner than the channel's threshold.
+        /// Whether this was a short abandon, below the channel's threshold.
         short: bool,
     },
-    /// On hold for too long.
+    /// The conversation was on hold for too long.
     HoldOver,
-    /// It goes on in another conversation.
+    /// The conversation was continued in another one.
     Continued,
 }
 
-/// The customer's client is gone.
+/// Records that a customer's client is disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gone {
-    /// Since when.
+    /// When the client disconnected.
     pub at: CellTime,
-    /// By our fault: the longer grace holds.
+    /// Whether an outage on our side caused the disconnect, in which case the longer abandon
+    /// timeout applies.
     pub our_fault: bool,
 }
 
-/// An agent who declined.
+/// An agent who declined a conversation and is temporarily skipped for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PassedOver {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// Not asked before this time.
+    /// The agent is not offered the conversation before this time.
     pub until: CellTime,
 }
 
-/// A rating.
+/// A customer's satisfaction (CSAT) rating.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rating {
-    /// 1 to 5.
+    /// The score, from 1 to 5.
     pub score: u32,
-    /// Free words.
+    /// A free-text comment.
     pub comment: Box<str>,
-    /// When, cell time.
+    /// When the rating was given, in cell time.
     pub at: CellTime,
 }
 
 impl Phase {
-    /// The phase as a word, for people and refusals.
+    /// Returns the name of the phase for display and for refusal messages.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Bot => "with a bot",
@@ -354,12 +370,12 @@ impl Phase {
         }
     }
 
-    /// Whether the conversation has ended for its customer.
+    /// Returns true if the conversation has ended for the customer.
     pub fn is_over(&self) -> bool {
         matches!(self, Self::WrapUp(_) | Self::Closed(_))
     }
 
-    /// The agent who speaks for our side, on hold included.
+    /// Returns the agent who owns the conversation, including while it is on hold.
     pub fn owner(&self) -> Option<&AgentId> {
         match self {
             Self::Active(active) => Some(&active.agent),
@@ -369,7 +385,8 @@ impl Phase {
         }
     }
 
-    /// The agents whose units are taken, with how many: several while it is offered to several.
+    /// Returns each agent whose capacity the conversation uses, with the number of units.
+    /// Simultaneous offers yield several agents.
     pub fn taken(&self) -> impl Iterator<Item = (&AgentId, u32)> {
         let (asked, has) = match self {
             Self::Offered(offered) => (&offered.to[..], None),
@@ -381,7 +398,7 @@ impl Phase {
         asked.chain(has)
     }
 
-    /// The agent who has it, or is asked first.
+    /// Returns the owner, or the first agent that the conversation is offered to.
     pub fn holder(&self) -> Option<&AgentId> {
         let first = self.taken().next().map(|(agent, _)| agent);
         first.or_else(|| self.owner())
@@ -389,15 +406,15 @@ impl Phase {
 }
 
 impl Conversation {
-    /// The last item's place, 0 for none.
+    /// Returns the sequence number of the last transcript item, or 0 if there is none.
     pub fn last_sequence(&self) -> Sequence {
         Sequence(self.items.len() as u64)
     }
 
-    /// Refuses a cursor that lies ahead of the transcript.
+    /// Validates that a cursor is not past the end of the transcript.
     ///
     /// # Errors
-    /// Says where the transcript ends.
+    /// Returns `Refusal::CursorFromTheFuture` with the last sequence number.
     pub fn check_cursor(&self, given: Sequence) -> Result<(), Refusal> {
         let last = self.last_sequence();
         if given <= last {
@@ -407,13 +424,13 @@ impl Conversation {
         }
     }
 
-    /// Items after a cursor, at most `limit`.
+    /// Returns up to `limit` transcript items after `cursor`.
     pub fn items_after(&self, cursor: Sequence, limit: usize) -> std::iter::Take<items::Iter<'_>> {
         let from = usize::try_from(cursor.0).unwrap_or(usize::MAX);
         self.items.after(from).take(limit)
     }
 
-    /// The item that a message id of this author made.
+    /// Returns the message with this ID and author, if any.
     pub fn find_message(&self, id: &RequestId, author: &Author) -> Option<Item> {
         let mut items = self.items.messages_with(id);
         items.find(|item| {
@@ -422,13 +439,13 @@ impl Conversation {
         })
     }
 
-    /// Whether the customer's client is believed to be there: it has been, and is not gone.
+    /// Returns true if the customer's client has connected and is not known to have disconnected.
     pub fn believed_here(&self) -> bool {
         self.attached_once && self.gone.is_none()
     }
 
-    /// The customer's first message, where it is still to find the queue: nobody has answered, and no person has had a hand in
-    /// where it waits.
+    /// Returns the customer's first message if it can still select the queue: no agent has accepted
+    /// the conversation, and it was not routed manually.
     pub fn first_words(&self) -> Option<Item> {
         let waits = matches!(self.phase, Phase::Queued(_) | Phase::Offered(_));
         if !self.unsorted || !waits || self.answered || self.quarantined.is_some() {
@@ -444,7 +461,7 @@ impl Conversation {
         })
     }
 
-    /// The customer's last act that the transcript tells of: the opening or a message.
+    /// Returns the time of the customer's last message, or the opening time if there is none.
     pub fn customer_acted_at(&self) -> CellTime {
         let mut newest_first = self.items.iter().rev();
         let wrote = newest_first.find(|item| {
@@ -455,13 +472,14 @@ impl Conversation {
         acted.map_or(self.created_at, |at| at.max(self.created_at))
     }
 
-    /// Who wrote last.
+    /// Returns the author of the last message.
     pub(crate) fn last_author(&self) -> Option<Author> {
         let mut newest_first = self.items.iter().rev();
         newest_first.find_map(|item| Some(item.message()?.author.clone()))
     }
 
-    /// Whether an agent has put it on hold and owes the customer an answer.
+    /// Returns true if an agent put the conversation on hold while the customer was awaiting a
+    /// reply.
     pub(crate) fn is_owed_an_answer(&self) -> bool {
         let Phase::OnHold(hold) = &self.phase else {
             return false;
@@ -470,39 +488,40 @@ impl Conversation {
         hold.reason == HoldReason::ByAgent && self.last_author().is_none_or(is_customer)
     }
 
-    /// The constant key of its place: lower is earlier.
+    /// Returns the conversation's rank within its priority class. Lower is served first, and the
+    /// value is constant while it waits.
     pub fn rank(&self) -> i64 {
         let from = i64::try_from(self.aged_from.0).unwrap_or(i64::MAX);
         from.saturating_sub(i64::try_from(self.boost_ms).unwrap_or(i64::MAX))
     }
 
-    /// Its class in a queue of these rules.
+    /// Returns the priority class that the conversation would have in a queue with these rules.
     pub(crate) fn urgency_in(&self, rules: &QueuePlan) -> Urgency {
         self.urgency_asked.unwrap_or(rules.urgency)
     }
 
-    /// Items and remarks.
+    /// Returns the total number of transcript items and internal notes.
     pub fn entries(&self) -> usize {
         self.items.len() + self.remarks.len()
     }
 
-    /// Whether what comes next belongs in the next episode.
+    /// Returns true if the conversation is full, so that further items belong in a continuation.
     pub fn is_full(&self) -> bool {
         self.entries() >= ITEMS_MAX
     }
 
-    /// When a customer left whose waiting ended at `ended_at` without an agent: sooner than we gave up, where the client was
-    /// gone before.
+    /// Returns when the customer abandoned a conversation that ended unanswered at `ended_at`. This
+    /// is the disconnect time if the client had disconnected earlier.
     pub fn left_at(&self, ended_at: CellTime) -> CellTime {
         self.gone.map_or(ended_at, |gone| gone.at)
     }
 
-    /// Whether it was sealed for the archive: nothing of the record changes any more.
+    /// Returns true if the conversation is sealed for archiving. A sealed record never changes.
     pub fn is_sealed(&self) -> bool {
         matches!(&self.phase, Phase::Closed(closed) if closed.sealed.is_some())
     }
 
-    /// The agent for whom alone it waits.
+    /// Returns the agent that the conversation is waiting for exclusively, if any.
     pub fn kept_for(&self) -> Option<&AgentId> {
         match &self.phase {
             Phase::Queued(waiting) => waiting.kept_for(),
@@ -510,7 +529,7 @@ impl Conversation {
         }
     }
 
-    /// Whether it waits in a line and may be offered.
+    /// Returns true if the conversation is queued and not quarantined.
     pub fn is_waiting(&self) -> bool {
         matches!(self.phase, Phase::Queued(_)) && self.quarantined.is_none()
     }

@@ -1,6 +1,8 @@
-//! Which free agent a customer of another cell gets: whoever costs the least.
-//! Promise: nobody who costs more than the wait is worth; where all cost the same the queue's own order holds.
-//! Not here: what an agent costs (`plan::cost`), which cell is asked (`choice`).
+//! Selects the available agent with the lowest routing cost for a conversation of another cell.
+//!
+//! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
+//! same, the queue's normal strategy decides. The routing configuration defines the costs, and
+//! `cell_selection` chooses the cell.
 
 use super::agent::Agent;
 use super::claimable::KindOfWork;
@@ -10,12 +12,14 @@ use super::state::State;
 use crate::ids::{AgentId, QueueId};
 use crate::plan::{AgentPlan, QueuePlan};
 
-/// How much an agent may cost, in milliseconds of waiting.
+/// The highest acceptable routing cost for an agent, in milliseconds of waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Worth {
-    /// With the way there: so long is the wait at home likely to be. `None` asks for nothing.
+    /// The expected wait in the conversation's own cell, compared with the agent's full cost
+    /// including the site cost. `None` means no limit.
     Wait(Option<u64>),
-    /// Beside the way, which is taken off already: so long it had waited in this line when it was asked for last.
+    /// The time that a queued request had waited at its last refresh. The site cost is already
+    /// subtracted, so this is compared with the remaining cost only.
     InLine(u64),
 }
 
@@ -29,7 +33,8 @@ impl Worth {
 }
 
 impl State {
-    /// The cheapest free agent of a class for a customer of another cell, of equals the first, but nobody of these.
+    /// Returns the cheapest available agent of a class for a remote conversation, if their cost is
+    /// within the budget. Ignores `skipped_agents` and breaks ties by offer order.
     pub(crate) fn cheapest<'s>(
         &'s self,
         class: &'s Class,
@@ -59,8 +64,8 @@ impl State {
         })
     }
 
-    /// What the cheapest agent costs who is idle for a kind of work, in milliseconds of waiting; `None` where nobody is, or
-    /// where all cost the same.
+    /// Returns the routing cost of the cheapest idle agent for a kind of work, in milliseconds of
+    /// waiting. Returns `None` if no agent is idle or all cost the same.
     pub(crate) fn least_cost_ms(&self, kind: KindOfWork<'_>) -> Option<u64> {
         let (queue, ..) = kind;
         let plan = self.plan()?;
@@ -75,7 +80,8 @@ impl State {
         idle.map(|(agent, _)| rules.cost_ms(&agent.profile)).min()
     }
 
-    /// Finds what an agent costs where floor plans or profiles have changed since.
+    /// Recomputes an agent's routing costs if the routing configuration or agent profiles have
+    /// changed.
     pub(crate) fn note_price(&self, agent: &Agent, index: &mut AgentIndex) {
         let state = Some(self.derived.staff.state());
         if agent.session.is_some() && index.priced != state {

@@ -1,7 +1,8 @@
-//! Who is there for a queue, and why nobody takes its work.
-//! Promise: whoever may serve it is counted once, however far it must be widened for that; agents are looked at once, however
-//! many queues are.
-//! Not here: why one conversation waits (`explain`).
+//! Queue staffing: how many eligible agents are signed in, broken down by availability.
+//!
+//! Each agent who is eligible at any overflow step is counted once per queue. Agent availability is
+//! computed once and reused for all queues. See `explain` for why a particular conversation is
+//! waiting.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +12,20 @@ use super::floor::QueueRecord;
 use super::state::State;
 use crate::ids::{CellTime, ChannelId, QueueId, SiteId};
 
-/// How busy agents are: units that they hold, of those that count. One who takes work counts with all units, anybody else
-/// with what is still held.
+/// Agent occupancy: capacity units in use relative to the units available.
+///
+/// A ready agent contributes their full capacity to the available units. Any other agent
+/// contributes only the units that are still in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Occupancy {
-    /// Units held.
+    /// The number of capacity units in use.
     pub used: u32,
-    /// Units that count.
+    /// The number of capacity units available.
     pub units: u32,
 }
 
 impl Occupancy {
-    /// That of an agent who holds so many units.
+    /// Returns the occupancy of an agent with `used` units in use.
     fn of(agent: &Agent, used: u32) -> Self {
         let units = match agent.attendance() {
             Some(Attendance::Ready) => agent.profile.capacity.max(used),
@@ -31,7 +34,7 @@ impl Occupancy {
         Self { used, units }
     }
 
-    /// Both together.
+    /// Returns the sum of two occupancies.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -41,34 +44,34 @@ impl Occupancy {
     }
 }
 
-/// Agents who are logged in and may serve a queue, by what they do for it.
+/// The number of signed-in agents who are eligible for a queue, by availability.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Crew {
-    /// Take work, now or after the present work.
+    /// Agents who accept work, now or after their current work.
     pub ready: u32,
-    /// Have chosen to take none.
+    /// Agents whose status is not ready.
     pub not_ready: u32,
-    /// Are asked for nothing on a channel, because they missed offers.
+    /// Agents whose offers are suspended on a channel because they missed too many (RONA).
     pub not_responding: u32,
-    /// Their clients are silent.
+    /// Agents whose clients have stopped responding.
     pub silent: u32,
-    /// Their shift is over or leaves no time for this queue's work.
+    /// Agents whose shift is over or ends too soon for this queue's conversations.
     pub off_shift: u32,
-    /// How busy they are, with whatever work.
+    /// The combined occupancy of these agents, including work from other queues.
     pub occupancy: Occupancy,
 }
 
-/// An agent who is logged in, as far as that is the same for every queue.
+/// The queue-independent staffing data of a signed-in agent.
 pub(crate) struct Hand<'s> {
     agent: &'s Agent,
     attendance: Attendance,
     occupancy: Occupancy,
-    /// Could take one more conversation of some channel.
+    /// Whether the agent could take another conversation on any channel.
     is_free: bool,
 }
 
 impl Crew {
-    /// Those among all who are there for a queue.
+    /// Computes a queue's staffing from all signed-in agents.
     pub(crate) fn of(queue: &QueueRecord, hands: &[Hand<'_>]) -> Self {
         let mut crew = Self::default();
         let serving = hands
@@ -92,8 +95,8 @@ impl Crew {
     }
 }
 
-/// How many may serve a queue without any step of widening and whose clients are not lost, and how many of them are free for at
-/// least one channel.
+/// Returns the number of present agents who are eligible for a queue without overflow, and how many
+/// of them are available on at least one channel.
 pub(crate) fn staff(queue: &QueueRecord, hands: &[Hand<'_>]) -> (u32, u32) {
     let (mut staffed, mut free) = (0, 0);
     for hand in hands {
@@ -106,7 +109,7 @@ pub(crate) fn staff(queue: &QueueRecord, hands: &[Hand<'_>]) -> (u32, u32) {
 }
 
 impl State {
-    /// Everybody who is logged in.
+    /// Returns the staffing data of all signed-in agents.
     pub(crate) fn hands(&self) -> Vec<Hand<'_>> {
         let channels = self.plan().into_iter();
         let channels: Vec<&ChannelId> = channels.flat_map(|plan| plan.channels.keys()).collect();
@@ -126,20 +129,20 @@ impl State {
         hands.collect()
     }
 
-    /// Who is there for each queue of this cell.
+    /// Returns the staffing of each queue in this cell.
     pub fn crews(&self) -> impl Iterator<Item = (&QueueRecord, Crew)> {
         let hands = self.hands();
         let queues = self.queues.values();
         queues.map(move |queue| (&**queue, Crew::of(queue, &hands)))
     }
 
-    /// How busy an agent is.
+    /// Returns an agent's current occupancy.
     pub fn occupancy(&self, agent: &Agent) -> Occupancy {
         let index = self.derived.agents.get(&agent.name);
         Occupancy::of(agent, index.map_or(0, |index| index.load.used))
     }
 
-    /// Since when the customer of each site who has waited longest waits in a queue.
+    /// Returns, for each customer site, when its longest-waiting conversation entered `queue`.
     pub fn longest_by_site(&self, queue: &QueueId) -> BTreeMap<SiteId, CellTime> {
         let mut longest = BTreeMap::new();
         let Some(index) = self.derived.queues.get(queue) else {
@@ -148,7 +151,8 @@ impl State {
         let waiting = index.gauges.values().filter(|site| site.waiting > 0);
         let sites = waiting.count();
         for (since, at) in &index.entered {
-            // Whoever came first of each site is found: the rest of a long line is not looked at.
+            // Stop once the oldest conversation of every site is found, to avoid scanning a long
+            // queue.
             if longest.len() >= sites {
                 break;
             }
@@ -167,7 +171,8 @@ mod tests {
     use crate::cell::tests::support::*;
     use crate::plan::{Early, Requirement, Widening};
 
-    /// Who is there for a queue and who of them is free, each agent looked at for this queue alone.
+    /// Computes one queue's staffing by checking each agent directly, as a reference for the
+    /// batched version.
     fn one_by_one(state: &State, name: &QueueId) -> (u32, u32, Crew) {
         let (record, in_force) = (state.queue(name).unwrap(), state.plan().unwrap());
         let (mut staffed, mut free, mut crew) = (0, 0, Crew::default());
@@ -213,9 +218,9 @@ mod tests {
         assert_eq!(crews, counted);
     }
 
-    /// Ana helps with bills after five minutes.
+    /// Ana becomes eligible for the billing queue through overflow after five minutes.
     #[test]
-    fn what_is_told_of_all_queues_at_once_holds_for_each_of_them() {
+    fn batched_staffing_matches_per_queue_computation() {
         let mut floor = Floor::with(|plan| {
             plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
             let billing = plan.queues.get_mut(&queue("billing")).unwrap();
@@ -239,7 +244,7 @@ mod tests {
             let view = floor.queue_view(name);
             (view.staffed, view.free, view.crew.ready)
         });
-        assert_eq!(free, [(3, 2, 3), (2, 2, 3)], "ana is full");
+        assert_eq!(free, [(3, 2, 3), (2, 2, 3)], "ana is at capacity");
         floor.not_ready("cem");
         floor.lease("ben", LeaseState::Suspect).unwrap();
         check(&floor);

@@ -1,6 +1,7 @@
-//! Deadlines: one for each conversation and agent that has a timer, in one index.
-//! Promise: what is due first is a function of the state; an indexed time is never too late.
-//! Not here: what a fired deadline does (`decide::due`).
+//! Deadline indexes, with one entry for each conversation and agent that has a running timer.
+//!
+//! The next due timer is a pure function of the state. An indexed time may be earlier than the real
+//! deadline, but never later. See `decide::due` for what happens when a deadline fires.
 
 use mutants::{Mutant, planted};
 
@@ -13,43 +14,46 @@ use super::state::State;
 use crate::ids::{AgentId, CellTime, LogIndex};
 use crate::plan::{OnAgentLost, QueuePlan, WrapUpMode};
 
-/// Deadlines that one `Tick` fires at most.
+/// Maximum number of deadlines that one `Tick` fires.
 pub const TICK_MAX: usize = 256;
 
-/// What can be due in a conversation.
+/// The timers of a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The offer lapses.
+    /// The offer expires.
     OfferLapses,
-    /// The first reply is late: back to its place.
+    /// The agent's first reply is overdue, so the conversation is requeued.
     FirstReplyReclaim,
-    /// Whoever has it, or has put it on hold and owes an answer, has been out of reach for too long.
+    /// The owner has been unreachable for too long. Applies to an active conversation, or to one on
+    /// hold that awaits a reply.
     OwnerLost,
-    /// The first reply is due soon.
+    /// The agent's first reply is due soon, so the agent is warned.
     FirstReplyWarn,
-    /// The customer has been silent for too long: on hold.
+    /// The customer has been idle for too long, so the conversation is put on hold.
     SilenceHold,
-    /// The customer has been silent for a while.
+    /// The customer has been idle for a while, so the agent is warned.
     SilenceWarn,
-    /// The waiting customer has left.
+    /// The waiting customer's abandon timeout expires.
     CustomerGone,
-    /// Nobody else needs to wait for the preferred agent any more.
+    /// The exclusive period for the preferred agent ends.
     PreferenceEnds,
-    /// A pause after a decline ends.
+    /// An agent who declined the conversation may be offered it again.
     PassEnds,
-    /// More agents may serve it, since it has waited for so long.
+    /// The conversation has waited long enough for the next overflow step.
     Widens,
-    /// On hold for too long.
+    /// The conversation has been on hold for too long.
     HoldOver,
-    /// After-contact work ends by itself.
+    /// Wrap-up reaches its time limit.
     WrapUpOver,
-    /// What has ended is sealed for the archive: answers given before need not be remembered any longer.
+    /// The ended conversation is sealed for archiving, because its idempotency records have
+    /// expired.
     Seals,
 }
 
-/// The first timer of a conversation, with when it is due.
+/// Returns a conversation's earliest timer and when it is due.
 pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(CellTime, Timer)> {
-    // What broke once has no deadline: it is sealed when many have ended after it.
+    // A quarantined conversation has no deadline. It is sealed early once enough others have ended
+    // after it.
     if conversation.quarantined.is_some() {
         return None;
     }
@@ -102,8 +106,8 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
 }
 
 impl State {
-    /// When the next step of widening begins for a waiting conversation; `None` behind the last one, and while it waits
-    /// for one agent alone.
+    /// Returns when a waiting conversation's next overflow step starts. Returns `None` after the
+    /// last step, and while the conversation waits for a specific agent.
     pub(crate) fn widens_at(&self, conversation: &Conversation) -> Option<CellTime> {
         let rules = self.queue_plan(conversation.classed_by, &conversation.queue)?;
         let next = rules.widen.get(usize::from(conversation.widened))?;
@@ -111,7 +115,7 @@ impl State {
         waits.then(|| conversation.entered_at.plus_ms(next.after_ms))
     }
 
-    /// How many steps of widening hold for a conversation by now.
+    /// Returns the number of overflow steps that apply to a conversation at the current time.
     pub(crate) fn widened_by_now(&self, conversation: &Conversation) -> u8 {
         let rules = self.queue_plan(conversation.classed_by, &conversation.queue);
         let steps = rules.map_or(&[][..], |rules| &rules.widen);
@@ -121,15 +125,15 @@ impl State {
         due.max(conversation.widened)
     }
 
-    /// Brings a conversation's entry in the deadline index forward if a timer is due earlier.
-    /// A timer that moved back leaves its entry, which is put back when it comes up.
+    /// Moves a conversation's deadline earlier if a timer is now due sooner. If a timer was
+    /// postponed, the entry is left alone and rescheduled when it fires.
     pub(crate) fn refresh_deadline(&mut self, index: LogIndex) {
         let Some(conversation) = self.conversations.get(&index) else {
             return;
         };
         let have = conversation.deadline;
         let due = first_due(self, conversation).map(|(at, _)| at);
-        // What has ended or was set aside has no use for the time of an earlier timer.
+        // A closed or quarantined conversation does not keep the deadline of an earlier timer.
         let over =
             matches!(conversation.phase, Phase::Closed(_)) || conversation.quarantined.is_some();
         let want = match (have, due) {
@@ -144,7 +148,7 @@ impl State {
         }
     }
 
-    /// Writes a conversation's entry in the deadline index.
+    /// Sets or clears a conversation's entry in the deadline index.
     pub(crate) fn set_deadline(&mut self, index: LogIndex, want: Option<CellTime>) {
         let Some(conversation) = self.conversations.get_mut(&index) else {
             return;
@@ -158,7 +162,7 @@ impl State {
         }
     }
 
-    /// Writes an agent's entry in the deadline index.
+    /// Recomputes an agent's entry in the deadline index.
     pub(crate) fn refresh_agent_deadline(&mut self, name: &AgentId) {
         let Some(agent) = self.agents.get(name) else {
             return;
@@ -179,8 +183,9 @@ impl State {
     }
 }
 
-/// When nobody may rate an ended conversation any more, nor ask for an answer that was given in it or to
-/// the opens of its customer, who has no later conversation.
+/// Returns when an ended conversation is sealed: once it can no longer be rated and its idempotency
+/// records have expired. For a customer's last conversation, this includes the records of their
+/// `Open` requests.
 fn sealed_at(state: &State, conversation: &Conversation, ended_at: CellTime) -> CellTime {
     let customer = state.customer(&conversation.account, &conversation.customer);
     let of_opens = customer
@@ -193,7 +198,7 @@ fn sealed_at(state: &State, conversation: &Conversation, ended_at: CellTime) -> 
         .plus_ms(REQUEST_KEPT_MS)
 }
 
-/// The earliest of several timers; at the same time the order of `Timer` decides.
+/// Tracks the earliest of several timers. Ties are broken by the order of the `Timer` variants.
 struct Earliest(Option<(CellTime, Timer)>);
 
 impl Earliest {
@@ -240,9 +245,10 @@ fn add_active(state: &State, conversation: &Conversation, rules: &QueuePlan, fir
     }
 }
 
-/// When the queue's time for the agent who has a conversation is over, if that agent is lost.
+/// Returns when the queue's lost-agent timeout expires for a conversation, if its owner is lost.
 fn lost_due(state: &State, conversation: &Conversation, rules: &QueuePlan) -> Option<CellTime> {
-    // The agents' own cell tells of those whom it hears, whatever was left of an earlier login here.
+    // A remote agent's own cell reports their presence. Ignore any record left here by an earlier
+    // session.
     if state.guest_of(conversation).is_some() {
         return None;
     }
@@ -252,19 +258,20 @@ fn lost_due(state: &State, conversation: &Conversation, rules: &QueuePlan) -> Op
     is_lost.then(|| leader.renewed(agent.silent_since, rules.timers.agent_lost_ms))
 }
 
-/// When a first reply that may take this long is due.
+/// Returns when a first reply with a limit of `period_ms` is due.
 fn first_reply_due(leader: &LeaderRecord, active: &Active, period_ms: u64) -> CellTime {
     let left_ms = period_ms.saturating_sub(first_reply_carried_ms(leader, active));
     leader.renewed(active.since, left_ms)
 }
 
-/// For how long the first reply has been due, holds left out.
+/// Returns how long the first-reply timer has run, excluding holds, in milliseconds.
 pub(crate) fn first_reply_spent_ms(leader: &LeaderRecord, active: &Active, now: CellTime) -> u64 {
     let since_ms = leader.elapsed_ms(active.since, now);
     first_reply_carried_ms(leader, active).saturating_add(since_ms)
 }
 
-/// What counts of the time before the last hold: nothing, where a leader has given every period again.
+/// Returns the first-reply time carried over from before the last hold, or 0 if a leader change has
+/// since restarted all timers.
 fn first_reply_carried_ms(leader: &LeaderRecord, active: &Active) -> u64 {
     if leader.full_since > active.since {
         0
@@ -289,10 +296,12 @@ fn add_gone(state: &State, conversation: &Conversation, first: &mut Earliest) {
         Some(gone) if gone.our_fault => (gone.at, channel.gone_our_fault_ms),
         Some(gone) => (gone.at, channel.gone_ms),
         None if conversation.attached_once => return,
-        // Nobody knows whether this customer is there: the longer time, from the last act.
+        // The customer has never connected, so presence is unknown. Use the longer timeout,
+        // measured from their last action.
         None => (conversation.customer_acted_at(), channel.gone_our_fault_ms),
     };
-    // While an agent had it nobody waited for this customer: what brought it back ends nothing at once.
+    // Time spent with an agent does not count, so a requeued conversation is not abandoned
+    // immediately.
     let since = gone_at.max(conversation.returned_at);
     first.add(
         state.meta.leader.renewed(since, period_ms),
@@ -300,7 +309,8 @@ fn add_gone(state: &State, conversation: &Conversation, first: &mut Earliest) {
     );
 }
 
-/// When an agent's first pause ends, that between offers after a login too, or something counts no longer for the hour.
+/// Returns an agent's earliest deadline: the end of a backoff or ramp-up delay, or the expiry of an
+/// hourly usage entry.
 pub(crate) fn agent_due(agent: &Agent) -> Option<CellTime> {
     let pauses = agent.channels.iter().map(|pause| pause.until);
     let hour = agent.lately.first().map(|part| part.over_at());

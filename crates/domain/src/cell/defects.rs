@@ -1,8 +1,10 @@
-//! Planted defects, for tests of what a defect may harm, and planted states that take long to come to. A
-//! marker with more behind it panics aloud, with all of the text in what it says.
-//! Promise: nothing of it is in a build without the feature `defects`; in one with it, as a program that is built together
-//! with the tests of others is, no text breaks anything until a test has called `arm_defects`.
-//! Not here: catching a defect (`apply`).
+//! Fault injection for tests: marker texts that trigger a panic, and states that would take a long
+//! time to reach.
+//!
+//! A marker followed by a space and more text triggers a normal panic whose message contains the
+//! whole text. None of this is compiled without the `defects` feature. Feature unification can
+//! enable it for a binary that is built together with tests, so markers do nothing until a test
+//! calls `arm_defects`. See `apply` for how panics are caught.
 
 #[cfg(any(test, feature = "defects"))]
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,21 +14,21 @@ use super::{Cell, homes::HeldBuckets, state::CONVERSATIONS_MAX};
 #[cfg(any(test, feature = "defects"))]
 use crate::ids::PlanVersion;
 
-/// A message with this text, or a customer with this name, breaks `decide`.
+/// A message with this text, or a customer with this name, makes `decide` panic.
 #[cfg(any(test, feature = "defects"))]
 pub(crate) const IN_DECIDE: &str = "\u{2620} decide";
-/// A customer with this name breaks the search for an agent.
+/// A customer with this name makes matching panic.
 #[cfg(any(test, feature = "defects"))]
 pub(crate) const IN_MATCHING: &str = "\u{2620} matching";
-/// A customer with this name breaks the conversation's deadline.
+/// A customer with this name makes the conversation's deadline handler panic.
 #[cfg(any(test, feature = "defects"))]
 pub(crate) const IN_DEADLINE: &str = "\u{2620} deadline";
 
-/// A message with this text breaks `evolve`, which stops every replica.
+/// A message with this text makes `evolve` panic, which halts every replica.
 #[cfg(any(test, feature = "defects"))]
 pub(crate) const IN_EVOLVE: &str = "\u{2620} evolve";
 
-/// Where a defect can be planted.
+/// A code location at which a defect can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Spot {
     Decide,
@@ -35,17 +37,17 @@ pub(crate) enum Spot {
     Evolve,
 }
 
-/// Whether markers break anything in this process.
+/// Whether markers trigger panics in this process.
 #[cfg(any(test, feature = "defects"))]
 static ARMED: AtomicBool = AtomicBool::new(cfg!(test));
 
-/// Has markers break what they name from now on, in this process: for tests alone.
+/// Enables the markers for the rest of this process. For tests only.
 #[cfg(any(test, feature = "defects"))]
 pub fn arm_defects() {
     ARMED.store(true, Ordering::Relaxed);
 }
 
-/// Breaks if the text names this spot.
+/// Panics if `text` is the marker for this injection point and markers are enabled.
 #[cfg(any(test, feature = "defects"))]
 pub(crate) fn trip(spot: Spot, text: &[u8]) {
     if !ARMED.load(Ordering::Relaxed) {
@@ -58,12 +60,12 @@ pub(crate) fn trip(spot: Spot, text: &[u8]) {
         Spot::Evolve => IN_EVOLVE,
     };
     if text == marker.as_bytes() {
-        // Unwinds as a panic does, without the report that would fill the output of tests.
-        std::panic::resume_unwind(Box::new("a planted defect"));
+        // Unwind without running the panic hook, to keep the test output clean.
+        std::panic::resume_unwind(Box::new("injected defect"));
     }
     let more = text.strip_prefix(marker.as_bytes());
     if more.is_some_and(|more| more.first() == Some(&b' ')) {
-        panic!("a planted defect: {}", String::from_utf8_lossy(text));
+        panic!("injected defect: {}", String::from_utf8_lossy(text));
     }
 }
 
@@ -71,21 +73,22 @@ pub(crate) fn trip(spot: Spot, text: &[u8]) {
 #[cfg(not(any(test, feature = "defects")))]
 pub(crate) fn trip(_spot: Spot, _text: &[u8]) {}
 
-/// A state that a cell comes to only in a long life, or beside other cells.
+/// A state that a cell would normally reach only after a long time or in a cluster with other
+/// cells.
 #[cfg(any(test, feature = "defects"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Planted {
-    /// It keeps as many conversations as it may.
+    /// The cell holds the maximum number of conversations.
     Full,
-    /// Every bucket is another cell's.
+    /// Every bucket belongs to another cell.
     OthersBuckets,
-    /// It has adopted no floor plan.
+    /// The cell has no active routing configuration.
     NoPlan,
 }
 
 #[cfg(any(test, feature = "defects"))]
 impl Cell {
-    /// Brings this replica to a state. Planted in one replica alone it makes that one differ.
+    /// Forces this replica into the given state. Doing so on only one replica makes it diverge.
     pub fn plant(&mut self, planted: Planted) {
         let meta = &mut self.plantable().meta;
         match planted {

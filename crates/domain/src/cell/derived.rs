@@ -1,6 +1,8 @@
-//! What is derived from the state: lines, the deadline index, free agents, by-agent indexes, gauges.
-//! Promise: rebuilt from the stored state it is the same; nothing here is in a snapshot.
-//! Not here: what is offered to whom (`matching`).
+//! In-memory indexes over the stored state: queue order, deadlines, available agents, per-agent
+//! work and gauges.
+//!
+//! The indexes are not part of a snapshot, and rebuilding them from the stored state gives the same
+//! result. `matching` uses them to choose offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,26 +18,27 @@ use super::state::{OfferKey, State, offer_key};
 use crate::ids::{AgentId, CellTime, ChannelId, LogIndex, OfferId, PlanVersion, QueueId, SiteId};
 use crate::plan::{Pool, Urgency};
 
-/// A place in a line: urgency, then age with boost, then the order of opening. Constant while waiting.
+/// A conversation's sort key in a queue: priority, then boosted age, then opening order. It is
+/// constant while the conversation waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LineKey {
-    /// Strict.
+    /// The strict priority class.
     pub urgency: Urgency,
-    /// `aged_from - boost`, in milliseconds.
+    /// `first_queued_at - boost`, in milliseconds.
     pub rank: i64,
-    /// The conversation.
+    /// The log index of the conversation.
     pub index: LogIndex,
 }
 
 impl LineKey {
-    /// Before every place.
+    /// A key that sorts before all others.
     pub const FIRST: Self = Self {
         urgency: Urgency::Emergency,
         rank: i64::MIN,
         index: LogIndex(0),
     };
 
-    /// For how long whoever has this place has waited, with the boost, in milliseconds.
+    /// Returns the wait of the conversation with this key, including its boost, in milliseconds.
     pub fn waited_ms(&self, now: CellTime) -> u64 {
         let now = i64::try_from(now.0).unwrap_or(i64::MAX);
         u64::try_from(now.saturating_sub(self.rank)).unwrap_or(0)
@@ -50,75 +53,79 @@ impl LineKey {
     }
 }
 
-/// What a queue holds at present for one site's customers.
+/// The current number of conversations in each phase, for one queue and customer site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Gauges {
-    /// With a bot.
+    /// Conversations that a bot is handling.
     pub with_bot: u64,
-    /// In a line.
+    /// Conversations that are waiting in the queue.
     pub waiting: u64,
-    /// Offered to an agent.
+    /// Conversations that are offered to an agent.
     pub offered: u64,
-    /// With an agent.
+    /// Conversations that an agent is handling.
     pub active: u64,
-    /// On hold.
+    /// Conversations that are on hold.
     pub on_hold: u64,
-    /// In after-contact work.
+    /// Conversations that are in wrap-up.
     pub wrap_up: u64,
-    /// Set aside after a defect.
+    /// Conversations that are quarantined after a defect.
     pub quarantined: u64,
 }
 
-/// A queue's line and gauges.
+/// The waiting conversations and gauges of one queue.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QueueIndex {
-    /// Everything that waits in the queue, held for an agent or not.
+    /// All waiting conversations in service order, including those that wait for a specific agent.
     pub line: BTreeSet<LineKey>,
-    /// The same by when it entered the queue: a transfer keeps its age, so this is another order.
+    /// The waiting conversations ordered by when they entered this queue. This differs from service
+    /// order because a transferred conversation keeps its age.
     pub entered: BTreeSet<(CellTime, LogIndex)>,
-    /// The sum of those times, in milliseconds.
+    /// The sum of the times in `entered`, in milliseconds.
     pub(crate) entered_ms: u64,
-    /// Per site of the customer.
+    /// The gauges for each customer site.
     pub gauges: BTreeMap<SiteId, Gauges>,
 }
 
-/// What belongs to an agent at present.
+/// An agent's current work and routing class memberships.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentIndex {
-    /// Units in use.
+    /// The capacity in use.
     pub load: Load,
-    /// Slots that conversations of other cells hold.
+    /// The reservations that other cells hold on the agent.
     pub slots: BTreeSet<OfferId>,
-    /// Conversations of this cell that are offered to or owned by the agent.
+    /// The conversations of this cell that are offered to or owned by the agent.
     pub conversations: BTreeSet<LogIndex>,
-    /// Conversations that wait for this agent alone.
+    /// The agent's personal queue: conversations that wait only for this agent.
     pub own_line: BTreeSet<LineKey>,
-    /// Classes that the agent may serve while logged in; `None` when busy.
+    /// The routing classes that the signed-in agent is eligible for. The value is `None` if the
+    /// agent is busy for that class.
     pub(crate) stands_in: BTreeMap<ClassId, Option<Free>>,
-    /// Classes that the agent's profile fits, as of `known`.
+    /// The routing classes that the agent's profile qualifies for, as of `class_generation`.
     pub(crate) fits: Vec<ClassId>,
-    /// The state of the classes at which `fits` was found.
+    /// The generation of the routing classes at which `eligible_classes` was computed.
     pub(crate) known: u64,
-    /// For which work the agent is there.
+    /// The agent's contribution to the staffing index.
     pub(crate) counted: Counted,
-    /// Of an outsourcer the site, and how many conversations are counted there.
+    /// For an outsourced agent, their site and the number of current conversations counted toward
+    /// its contract.
     pub(crate) outsourced: Option<(SiteId, u32)>,
-    /// The same of those that were handled within the hour.
+    /// For an outsourced agent, their site and the number of conversations handled in the last
+    /// hour.
     pub(crate) outsourced_lately: Option<(SiteId, u32)>,
-    /// What the agent costs customers of other cells, as of `priced`.
+    /// The agent's routing costs for conversations of other cells, as of `costs_generation`.
     pub(crate) price: Price,
-    /// The state of `staff` at which that was found.
+    /// The generation of the staffing index at which `costs` was computed.
     pub(crate) priced: Option<u64>,
 }
 
 impl AgentIndex {
-    /// Whether nothing is with the agent or waits for the agent alone.
+    /// Returns true if the agent has no conversations, no reservations and an empty personal queue.
     pub(crate) fn is_idle(&self) -> bool {
         self.conversations.is_empty() && self.own_line.is_empty() && self.slots.is_empty()
     }
 }
 
-/// All that is derived.
+/// All indexes that are derived from a cell's stored state.
 #[derive(Debug, Clone, Default)]
 pub struct Derived {
     pub(crate) deadlines: BTreeSet<(CellTime, LogIndex)>,
@@ -127,35 +134,40 @@ pub struct Derived {
     pub(crate) queues: BTreeMap<QueueId, QueueIndex>,
     pub(crate) agents: BTreeMap<AgentId, AgentIndex>,
     pub(crate) classes: Classes,
-    /// Waiting conversations by the plan that their class is of.
+    /// Waiting conversations, ordered by the routing configuration version of their routing class.
     pub(crate) classed: BTreeSet<(PlanVersion, LogIndex)>,
-    /// Conversations that are not closed, by the plan that they name.
+    /// Conversations that are not closed, ordered by their pinned routing configuration version.
     pub(crate) pinned: BTreeSet<(PlanVersion, LogIndex)>,
-    /// Agents for whom alone something waits.
+    /// The agents whose personal queue is not empty.
     pub(crate) own_lines: BTreeSet<AgentId>,
-    /// Those of them whose own line may have become matchable.
+    /// The agents whose personal queue has changed and may have a match.
     pub(crate) own_lines_open: BTreeSet<AgentId>,
-    /// What has ended and not left for the archive.
+    /// The ended conversations that have not been archived yet.
     pub(crate) ended: Ended,
-    /// Claims that are asked for, by conversation.
+    /// The pending remote agent requests, keyed by conversation.
     pub(crate) asked: BTreeMap<LogIndex, OfferId>,
-    /// Claims that are asked for or to be settled: the other cell is told.
+    /// The remote agent requests that are pending or being released, and so need a message to the
+    /// other cell.
     pub(crate) due: BTreeSet<OfferId>,
-    /// Agents who are away from a slot that another cell holds.
+    /// The local agents who are absent while another cell holds a reservation on them.
     pub(crate) away: BTreeSet<AgentId>,
-    /// Who is there for the work of each queue.
+    /// The number of agents on duty for each queue.
     pub(crate) staff: Staff,
-    /// Conversations that outsourcers have, by their site; no zeros.
+    /// The current number of conversations with outsourced agents, per site. Sites with none are
+    /// omitted.
     pub(crate) outsourced: BTreeMap<SiteId, u32>,
-    /// Those that they have handled within the hour, where a contract counts them; no zeros.
+    /// The number of conversations that outsourced agents handled in the last hour, per site with
+    /// an hourly limit. Sites with none are omitted.
     pub(crate) outsourced_lately: BTreeMap<SiteId, u32>,
-    /// Claims of other cells that wait in lines of this one, by the index of their place.
+    /// The requests of other cells that wait in this cell's queues, keyed by the index in their
+    /// sort key.
     pub(crate) in_line: BTreeMap<LogIndex, OfferId>,
-    /// Queues whose work does not stand yet where a supervisor's act wants it.
+    /// The queues whose conversations still need to be parked or unparked after a supervisor paused
+    /// or resumed them.
     pub(crate) to_stand_aside: BTreeSet<QueueId>,
 }
 
-/// Where a waiting conversation stands.
+/// The list that a waiting conversation is indexed in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Place {
     Line,
@@ -174,7 +186,7 @@ enum Gauge {
     Quarantined,
 }
 
-/// Everything that the indexes hold of one conversation.
+/// All index entries of one conversation.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Spot {
     kind: WorkKind,
@@ -185,16 +197,16 @@ pub(crate) struct Spot {
     entered_at: CellTime,
     pinned: Option<PlanVersion>,
     holder: Option<Holder>,
-    /// Agents to whom it is offered at the same time.
+    /// Additional agents who have a simultaneous offer.
     beside: Vec<Holder>,
     leaving: Option<Leaving>,
 }
 
-/// An agent who has a conversation or is asked for it.
+/// An agent who owns a conversation or has an offer for it.
 #[derive(Debug, PartialEq, Eq)]
 struct Holder {
     agent: AgentId,
-    /// Units taken; `None` on hold.
+    /// The capacity units in use, or `None` while the conversation is on hold.
     units: Option<u32>,
     offer: Option<OfferKey>,
 }
@@ -208,7 +220,7 @@ impl Holder {
         }
     }
 
-    /// Whoever has or is asked for a conversation, and those who are asked at the same time.
+    /// Returns the owner or first offered agent, and any other agents with a simultaneous offer.
     fn all(phase: &Phase) -> (Option<Self>, Vec<Self>) {
         if let Phase::Offered(offered) = phase {
             let mut asked = offered.to.iter().map(Self::asked);
@@ -224,7 +236,7 @@ impl Holder {
 }
 
 impl Spot {
-    /// The spot of a conversation.
+    /// Computes the index entries of a conversation.
     pub(crate) fn of(state: &State, conversation: &Conversation) -> Self {
         let place = match &conversation.phase {
             Phase::Queued(waiting) if conversation.quarantined.is_none() => {
@@ -300,7 +312,7 @@ impl Gauges {
         }
     }
 
-    /// Both together.
+    /// Returns the sum of two sets of gauges.
     pub fn plus(&self, other: &Self) -> Self {
         Self {
             with_bot: self.with_bot + other.with_bot,
@@ -315,7 +327,7 @@ impl Gauges {
 }
 
 impl State {
-    /// Moves a conversation in the indexes after its record changed.
+    /// Updates the indexes after a conversation's record has changed.
     pub(crate) fn shift(&mut self, before: Option<Spot>, after: Option<Spot>) {
         if before == after {
             return;
@@ -426,7 +438,7 @@ impl State {
         }
     }
 
-    /// Something waits for an agent alone.
+    /// Adds a conversation to an agent's personal queue.
     pub(crate) fn enter_own_line(&mut self, agent: &AgentId, key: LineKey) {
         let index = entry(&mut self.derived.agents, agent);
         index.own_line.insert(key);
@@ -434,7 +446,7 @@ impl State {
         self.derived.own_lines_open.insert(agent.clone());
     }
 
-    /// It waits for that agent no longer.
+    /// Removes a conversation from an agent's personal queue.
     pub(crate) fn leave_own_line(&mut self, agent: &AgentId, key: &LineKey) {
         if let Some(index) = self.derived.agents.get_mut(agent) {
             index.own_line.remove(key);
@@ -444,7 +456,7 @@ impl State {
         }
     }
 
-    /// Puts an agent where the record and the load say, in every class.
+    /// Updates an agent's entries in all routing classes and indexes from their record and load.
     pub(crate) fn reindex_agent(&mut self, name: &AgentId) {
         let Some(agent) = self.agents.get(name).cloned() else {
             self.forget_agent(name);
@@ -508,12 +520,14 @@ impl State {
             self.derived.own_lines.remove(name);
             self.derived.own_lines_open.remove(name);
         } else {
-            // A guest may have work here before the plan that names the guest.
+            // A remote agent may have work here before this cell has a routing configuration that
+            // lists them.
             self.derived.agents.insert(name.clone(), index);
         }
     }
 
-    /// The classes in which a logged-in agent stands.
+    /// Computes the routing classes that a signed-in agent belongs to, and their availability in
+    /// each.
     fn standing(&self, agent: &Agent, index: &AgentIndex) -> BTreeMap<ClassId, Option<Free>> {
         let mut standing = BTreeMap::new();
         if agent.session.is_none() {
@@ -534,7 +548,8 @@ impl State {
                     room
                 }
             };
-            // Whoever sits elsewhere than it may be served is never free for it, and stands there to be told why.
+            // An agent outside the allowed sites is never available for the class, but stays listed
+            // so that the exclusion can be explained.
             let free = room > 0 && class.key.residency.allows(&agent.profile.site);
             let free = free.then(|| Free {
                 key: FreeKey::new(&class.key, agent, &index.load),
@@ -547,7 +562,7 @@ impl State {
         standing
     }
 
-    /// Makes everything derived anew from what is stored.
+    /// Rebuilds all indexes from the stored state.
     pub(crate) fn rebuild(&mut self) {
         self.derived = Derived::default();
         let agents: Vec<Arc<Agent>> = self.agents.values().cloned().collect();
@@ -586,10 +601,11 @@ impl State {
     }
 }
 
-/// The value of a key, made on first need without copying the key otherwise.
+/// Returns the value for a key, inserting a default if it is missing. Clones the key only when
+/// inserting.
 fn entry<'a, K: Ord + Clone, V: Default>(map: &'a mut BTreeMap<K, V>, key: &K) -> &'a mut V {
     if !map.contains_key(key) {
         map.insert(key.clone(), V::default());
     }
-    map.get_mut(key).expect("it was put in when it was missing")
+    map.get_mut(key).expect("the key was just inserted if it was missing")
 }

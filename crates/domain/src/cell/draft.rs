@@ -1,6 +1,8 @@
-//! The events of one micro-step while they are being decided.
-//! Promise: reads the state, never changes it; numbers that several events share are counted here.
-//! Not here: the rules (`decide`).
+//! Collects the events of one step while `decide` runs.
+//!
+//! An `EventBatch` reads the state but never changes it. It assigns the numbers that must be
+//! consistent across events, such as transcript sequences and offer IDs. The business rules are in
+//! `decide`.
 
 use std::sync::Arc;
 
@@ -24,12 +26,12 @@ use super::transcript::{Item, ItemKind, RemarkItem, RequeueReason};
 use crate::ids::{AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, RequestId, Sequence};
 use crate::plan::QueuePlan;
 
-/// The epoch after this one.
+/// Returns the owner epoch that follows `epoch`.
 pub(crate) fn next_epoch(epoch: OwnerEpoch) -> OwnerEpoch {
     OwnerEpoch(epoch.0.saturating_add(1))
 }
 
-/// Events in the making.
+/// The events that one step has produced so far.
 pub(crate) struct Draft<'a> {
     pub(crate) state: &'a State,
     pub(crate) events: Vec<Event>,
@@ -61,10 +63,10 @@ impl<'a> Draft<'a> {
         self.events.push(event);
     }
 
-    /// All events; changed agents last, each once.
+    /// Returns all events, followed by one `AgentChanged` event for each modified agent.
     pub(crate) fn finish(mut self) -> Vec<Event> {
         for mut agent in std::mem::take(&mut self.agents) {
-            // The state has these.
+            // The event omits these fields, because the state keeps its own copy.
             (agent.requests, agent.busy) = (Vec::new(), Vec::new());
             self.events.push(Event::AgentChanged {
                 agent: Arc::new(agent),
@@ -73,7 +75,7 @@ impl<'a> Draft<'a> {
         self.events
     }
 
-    /// The rules of a conversation's queue.
+    /// Returns the rules of a conversation's queue.
     pub(crate) fn rules(&self, conversation: &Conversation) -> Result<&'a QueuePlan, Refusal> {
         let queue = conversation.queue.clone();
         self.state
@@ -81,7 +83,7 @@ impl<'a> Draft<'a> {
             .ok_or(Refusal::QueueNotFound { queue })
     }
 
-    /// An agent's record, to be changed by this step.
+    /// Returns a working copy of an agent's record for this step to modify.
     pub(crate) fn agent(&mut self, name: &AgentId) -> Option<&mut Agent> {
         if let Some(at) = self.agents.iter().position(|agent| agent.name == *name) {
             return self.agents.get_mut(at);
@@ -91,19 +93,19 @@ impl<'a> Draft<'a> {
         self.agents.last_mut()
     }
 
-    /// An agent's record as this step would leave it.
+    /// Returns an agent's record including this step's changes so far.
     pub(crate) fn agent_now(&self, name: &AgentId) -> Option<&Agent> {
         let drafted = self.agents.iter().find(|agent| agent.name == *name);
         drafted.or_else(|| self.state.agents.get(name).map(|agent| &**agent))
     }
 
-    /// What an agent's conversations take before this step.
+    /// Returns an agent's load before this step.
     pub(crate) fn load(&self, name: &AgentId) -> Load {
         self.state.load_of(name)
     }
 
-    /// Adds an item at the transcript's end; where not even the reserve has room, only what belongs to
-    /// a command of its own or ends it.
+    /// Appends an item to a transcript. If even `ITEMS_RESERVE` is used up, only messages,
+    /// continuations and closes are appended.
     pub(crate) fn item(&mut self, conversation: &Conversation, kind: ItemKind) -> Sequence {
         let index = conversation.id.index;
         let vital = matches!(
@@ -140,7 +142,7 @@ impl<'a> Draft<'a> {
         sequence
     }
 
-    /// Adds a remark; one step adds at most one to a conversation.
+    /// Adds an internal note. A step may add at most one note per conversation.
     pub(crate) fn remark(
         &mut self,
         conversation: &Conversation,
@@ -194,7 +196,7 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Remembers the answer to a request, or refuses because the table is full.
+    /// Records the reply to a request for idempotency, or refuses the request if the table is full.
     pub(crate) fn remember(&mut self, request: Request<'_>, done: &Done) -> Result<(), Refusal> {
         check_room(request.rows, request.principal.side(), self.now())?;
         let row = Remembered {
@@ -211,8 +213,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Ends every open offer of a conversation in the books, and whoever was asked is free again; the next phase is the
-    /// caller's.
+    /// Ends all open offers of a conversation and frees the agents' capacity. The caller sets the
+    /// next phase.
     pub(crate) fn end_offers(
         &mut self,
         conversation: &Conversation,
@@ -225,7 +227,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Ends an open offer in the books; the conversation's next phase is the caller's.
+    /// Ends one open offer. The caller sets the conversation's next phase.
     pub(crate) fn end_offer(
         &mut self,
         conversation: &Conversation,
@@ -243,8 +245,8 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Offered to everybody at its old place: after an offer ended without an owner, or when it no longer waits for one
-    /// agent alone.
+    /// Makes a conversation available to all eligible agents at its previous queue position. Used
+    /// when an offer ends unaccepted or an exclusive period ends.
     pub(crate) fn back_to_line(&mut self, conversation: &Conversation, prefer: Option<AgentId>) {
         let phase = Phase::Queued(Waiting {
             prefer,
@@ -253,7 +255,7 @@ impl<'a> Draft<'a> {
         self.phase(conversation, phase, conversation.owner_epoch);
     }
 
-    /// Counts the work done since the owner took it, and after-contact work.
+    /// Records the handle time or wrap-up time since the current phase started.
     pub(crate) fn end_work(&mut self, conversation: &Conversation) {
         let (since, wrap_up) = match &conversation.phase {
             Phase::Active(active) => (active.since, false),
@@ -268,7 +270,8 @@ impl<'a> Draft<'a> {
         self.count(conversation, Tally::Worked { ms, wrap_up });
     }
 
-    /// The agent is done with a conversation, which was handled or not; with the last one the next status takes effect.
+    /// Frees an agent from a conversation, whether or not they handled it. If it was their last
+    /// conversation, their next status takes effect.
     pub(crate) fn agent_done(
         &mut self,
         conversation: &Conversation,
@@ -276,7 +279,7 @@ impl<'a> Draft<'a> {
         handled: bool,
     ) {
         if let Some(offer) = self.state.held_claim(conversation) {
-            // The record is in the agent's cell.
+            // The agent's record is in another cell, so release the reservation instead.
             let end = match conversation.phase {
                 Phase::Offered(_) => SlotEnd::Released,
                 _ => SlotEnd::Answered { handled },
@@ -289,7 +292,7 @@ impl<'a> Draft<'a> {
         self.freed_of(name, handled);
     }
 
-    /// Units of an agent of this cell are free again.
+    /// Updates a local agent's record after one of their conversations stops using capacity.
     pub(crate) fn freed_of(&mut self, name: &AgentId, handled: bool) {
         let now = self.now();
         self.freed.push(name.clone());
@@ -315,7 +318,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Takes a conversation from its owner, who no longer speaks for our side.
+    /// Takes a conversation from its owner and returns it to its queue. A new owner epoch fences
+    /// the previous owner.
     pub(crate) fn requeue(
         &mut self,
         conversation: &Conversation,
@@ -333,7 +337,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// How a conversation waits that an agent should have back: kept for a while if that makes sense.
+    /// Returns the preference for a conversation that should return to `agent`. It waits
+    /// exclusively for a limited time if the agent is on duty, reachable and ready.
     pub(crate) fn waiting_for(&self, conversation: &Conversation, agent: &AgentId) -> Waiting {
         let waits = self
             .agent_now(agent)
@@ -356,7 +361,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Records what a person decided about where a conversation goes, where no offer tells it.
+    /// Records a routing decision that is not part of an offer, such as a transfer to a queue.
     pub(crate) fn decided(
         &mut self,
         conversation: &Conversation,
@@ -387,7 +392,7 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Makes an offer to everybody who was found: their units are taken in this very step.
+    /// Offers a conversation to all matched agents and reserves their capacity in the same step.
     pub(crate) fn offer(
         &mut self,
         conversation: &Conversation,
@@ -456,7 +461,7 @@ impl<'a> Draft<'a> {
         self.phase(conversation, Phase::Offered(offered), owner_epoch);
     }
 
-    /// The number of the next offer to an agent of this cell.
+    /// Returns the ID of the next offer to a local agent.
     fn next_offer(&self) -> OfferId {
         let cell = self.state.meta.cell;
         let made = self.events.iter();
@@ -469,7 +474,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// A request that is to be remembered.
+/// A request whose reply is to be recorded for idempotency.
 pub(crate) struct Request<'r> {
     pub(crate) object: Object,
     pub(crate) rows: &'r [Remembered],

@@ -1,6 +1,8 @@
-//! What has happened: the only way in which the state changes, and what streams are told.
-//! Promise: applying an event never fails; events of one entry are in the order in which they hold.
-//! Not here: sending them (`conversation`). Telling anybody twice is harmless: each names its object.
+//! Events: the only way that the state changes, and the source of updates for client streams.
+//!
+//! Applying an event never fails, and the events of one entry are in the order in which they take
+//! effect. Each event identifies its object, so delivering it twice is harmless. The `actors` crate
+//! delivers them.
 
 use std::sync::Arc;
 
@@ -23,500 +25,534 @@ use crate::ids::{
 };
 use crate::plan::{Urgency, VersionedPlan};
 
-/// One event.
+/// A change to a cell's state. Each variant lists the streams that it is published to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A conversation exists. Floor streams.
+    /// A conversation was opened. Published to supervisor streams.
     Opened {
-        /// The whole record, without items.
+        /// The full record, without transcript items.
         conversation: Arc<Conversation>,
     },
-    /// More is known of the customer, or the first words have changed what follows from it for the place. Floor streams.
+    /// The customer's details changed, or classifying the first message changed the conversation's
+    /// routing inputs. Published to supervisor streams.
     Described {
-        /// The record as it is then; what is no part of that stays as it is in the state.
+        /// The updated record. Only the customer's details and routing inputs are copied into the
+        /// state.
         conversation: Arc<Conversation>,
     },
-    /// An item was added to a transcript. Customer's and owner's streams, floor streams that show it.
+    /// An item was added to a transcript. Published to the customer, the owner and supervisor
+    /// streams that show the conversation.
     ItemAdded {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The item.
+        /// The new transcript item.
         item: Arc<Item>,
     },
-    /// A remark was added. Agents' and floor streams, never the customer's.
+    /// An internal note was added. Published to agent and supervisor streams, never to the
+    /// customer.
     RemarkAdded {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The remark.
+        /// The new note.
         remark: Arc<RemarkItem>,
     },
-    /// The conversation stands elsewhere. Owner's and floor streams; the customer reads items instead.
+    /// A conversation changed phase. Published to the owner and supervisor streams. The customer
+    /// sees transcript items instead.
     PhaseChanged {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Where it stands now.
+        /// The new phase.
         phase: Phase,
-        /// Who may speak for our side from now on.
+        /// The owner epoch from now on.
         owner_epoch: OwnerEpoch,
     },
-    /// Another side may speak for us. Streams of the old and the new owner; the new one learns the epoch.
+    /// A conversation's owner changed. Published to the previous owner and to the new owner, who
+    /// needs the epoch.
     OwnerChanged {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The owner before.
+        /// The previous owner.
         before: Option<AgentId>,
-        /// The owner now.
+        /// The new owner.
         owner: Option<AgentId>,
-        /// The epoch in which the owner speaks.
+        /// The epoch that fences the new owner's actions.
         owner_epoch: OwnerEpoch,
     },
-    /// It entered a queue: on opening to people, by hand-off, by transfer. Floor streams.
+    /// A conversation entered a queue on opening, by a bot handoff or by a transfer. Published to
+    /// supervisor streams.
     QueueEntered {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The queue.
+        /// The queue that it entered.
         queue: QueueId,
-        /// The plan in force.
+        /// The active routing configuration version, to which the conversation is pinned.
         pinned: PlanVersion,
-        /// The strict class.
+        /// The strict priority class.
         urgency: Urgency,
-        /// The boost, capped by the queue.
+        /// The boost in milliseconds, capped by the queue.
         boost_ms: u64,
-        /// It had no age before this: its age begins now.
+        /// Whether this is the conversation's first queue, so that its age starts now.
         first: bool,
-        /// When.
+        /// When the conversation entered the queue.
         at: CellTime,
     },
-    /// An offer was made. The agent's stream, which shows it; floor streams.
+    /// An offer was made. Published to the agent and supervisor streams.
     OfferMade(Box<OfferMade>),
-    /// The agent's client shows an offer. Floor streams.
+    /// The agent's client acknowledged an offer. Published to supervisor streams.
     OfferShown {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The offer.
+        /// The ID of the offer.
         offer: OfferId,
-        /// When.
+        /// When the offer was acknowledged.
         at: CellTime,
     },
-    /// An offer ended. The agent's stream takes it away; floor streams.
+    /// An offer ended. Published to the agent and supervisor streams.
     OfferEnded {
-        /// The offer.
+        /// The ID of the offer.
         offer: OfferId,
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Its queue.
+        /// The conversation's queue.
         queue: QueueId,
         /// The customer's site.
         site: SiteId,
-        /// Whose it was.
+        /// The agent who had the offer.
         agent: AgentId,
-        /// How it ended.
+        /// How the offer ended.
         outcome: OfferOutcome,
-        /// When.
+        /// When the offer ended.
         at: CellTime,
     },
-    /// An agent is passed over for a conversation for a while. Nobody; kept for the receipt.
+    /// An agent is temporarily skipped for a conversation. Not published, but kept for the routing
+    /// decision.
     PassedOver {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Who, and until when.
+        /// The agent and the time until which they are skipped.
         passed: PassedOver,
-        /// The reason that was given, may be empty.
+        /// The agent's reason for declining. May be empty.
         reason: Box<str>,
     },
-    /// An ended conversation was sealed for the archive; answers that nobody may ask for any more were
-    /// forgotten, with those to the customer's opens. The archive's writer; twice is once.
+    /// An ended conversation was sealed for archiving. Its expired idempotency records were
+    /// dropped, including those of the customer's `Open` requests. Consumed by the archive writer,
+    /// which ignores duplicates.
     Sealed {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The entry that sealed it.
+        /// The log index at which it was sealed.
         index: LogIndex,
     },
-    /// Pauses for declines that have ended were forgotten. Nobody.
+    /// Expired entries were removed from a conversation's skipped agents. Not published.
     PassesLapsed {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Those up to this time.
+        /// Entries that expire up to this time were removed.
         upto: CellTime,
     },
-    /// The customer's client came or went. Owner's and floor streams.
+    /// The customer's client connected or disconnected. Published to the owner and supervisor
+    /// streams.
     CustomerPresence {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Since when it is gone; `None` when it is there.
+        /// The disconnect, or `None` if the client is connected.
         gone: Option<Gone>,
     },
-    /// A timer runs out soon. The owner's stream, floor streams.
+    /// A timer is about to expire. Published to the owner and supervisor streams.
     Warned {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The owner.
+        /// The agent who owns the conversation.
         agent: AgentId,
-        /// Of what.
+        /// The kind of warning.
         warning: Warning,
     },
-    /// A counter of the floor moved. Floor streams may use it; the state folds it.
+    /// A queue counter changed. Added to the queue's totals, and available to supervisor streams.
     Counted {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
         /// The customer's site.
         site: SiteId,
-        /// What happened.
+        /// The change to the counters.
         tally: Tally,
     },
-    /// Work of an agent on a conversation ended. Nobody; the record folds it.
+    /// An agent finished a period of work on a conversation. Added to its handle time. Not
+    /// published.
     WorkEnded {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Milliseconds of work.
+        /// The length of the period, in milliseconds.
         ms: u64,
     },
-    /// The conversation has ended for good. Every stream of it ends.
+    /// A conversation ended permanently. All of its streams are closed.
     Ended {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// How.
+        /// How the conversation ended.
         how: Ending,
     },
-    /// It goes on in another conversation. Customer's and owner's streams follow.
+    /// A full conversation was continued in a new one. The customer's and owner's streams switch to
+    /// it.
     Continued {
-        /// The one that was full.
+        /// The conversation that became full.
         from: ConversationId,
-        /// The one in which it goes on.
+        /// The conversation that continues it.
         to: ConversationId,
     },
-    /// The customer rated. Owner's and floor streams.
+    /// The customer rated a conversation. Published to the owner and supervisor streams.
     Rated {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// The rating.
+        /// The customer's rating.
         rating: Box<Rating>,
     },
-    /// A conversation was set aside after a defect; total. Customer's, owner's and floor streams, alarms.
+    /// A conversation was quarantined after a defect. Applying this cannot fail. Published to the
+    /// customer, the owner and supervisor streams, and raises an alarm.
     Quarantined {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Where the defect showed.
+        /// The log index at which the defect occurred.
         index: LogIndex,
     },
-    /// A supervisor put it back. Floor streams.
+    /// A supervisor lifted a conversation's quarantine. Published to supervisor streams.
     Released {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
     },
-    /// An agent's record changed. The agent's stream, floor streams.
+    /// An agent's record changed. Published to the agent and supervisor streams.
     AgentChanged {
-        /// The whole record, but for `requests`, which stays as it was and is empty here.
+        /// The full record, except that `requests` and `occupancy_days` are empty here and
+        /// unchanged in the state.
         agent: Arc<Agent>,
     },
-    /// A request was answered and is remembered. Nobody.
+    /// The reply to a request was recorded for idempotency. Not published.
     Remembered {
-        /// In which object.
+        /// The object that stores the record.
         object: Object,
-        /// The row.
+        /// The idempotency record.
         row: Box<Remembered>,
     },
-    /// A deadline came up that had been renewed, or was void, and was put back. Nobody.
+    /// A deadline fired whose timer had been extended or canceled, so it was rescheduled. Not
+    /// published.
     DeadlinePutBack {
-        /// Whose.
+        /// The agent or conversation that the deadline belongs to.
         subject: Subject,
     },
-    /// A deadline's step broke and the deadline was taken out; total. Alarms.
+    /// A deadline's handler panicked, so the deadline was removed. Applying this cannot fail.
+    /// Raises an alarm.
     DeadlineDropped {
-        /// Whose.
+        /// The agent or conversation that the deadline belonged to.
         subject: Subject,
     },
-    /// Another machine version is in force. Nobody.
+    /// The active machine version was raised. Not published.
     VersionRaised {
-        /// The version.
+        /// The new machine version.
         version: MachineVersion,
     },
-    /// The cell holds these buckets too. Nobody.
+    /// Customer buckets were assigned to the cell. Not published.
     BucketsHeld {
-        /// Which.
+        /// The additional buckets.
         buckets: Arc<HeldBuckets>,
     },
-    /// Customers of a region begin in another cell. Nobody.
+    /// A region's customers now start conversations in another cell. Not published.
     RegionGiven {
-        /// The region.
+        /// The region that was handed over.
         region: SiteId,
     },
-    /// Customers of a region begin here, or some who will are known. Nobody.
+    /// A region, or one batch of its customers, was transferred to this cell. Not published.
     RegionTaken(Arc<TakeRegion>),
-    /// A floor plan is in force. Floor streams.
+    /// A routing configuration was activated. Published to supervisor streams.
     PlanAdopted {
-        /// The plan.
+        /// The routing configuration and its version.
         plan: VersionedPlan,
     },
-    /// Waiting conversations stand in the lines of the plan in force. Nobody.
+    /// Waiting conversations moved to the routing classes of the active routing configuration. Not
+    /// published.
     Reclassed {
-        /// Those that were moved, at most 1,024.
+        /// The conversations that moved, at most 1,024.
         conversations: Vec<ConversationId>,
-        /// By which plan.
+        /// The routing configuration version that now applies to them.
         plan: PlanVersion,
     },
-    /// More agents may serve a conversation, since it has waited for so long. Floor streams.
+    /// A conversation waited long enough to overflow to more agents. Published to supervisor
+    /// streams.
     Widened {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// How many steps of its queue's widening hold for it now.
+        /// The number of overflow steps that now apply.
         steps: u8,
     },
-    /// Steps of a queue's widening hold for everybody who enters it from now on. Floor streams.
+    /// Overflow steps now apply to every conversation that enters a queue. Published to supervisor
+    /// streams.
     QueueWidened {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// How many.
+        /// The number of overflow steps.
         steps: u8,
     },
-    /// Conversations that named a plan above the limit name its successor. Nobody.
+    /// Conversations were repinned from the oldest routing configuration to its successor, because
+    /// too many were retained. Not published.
     Repinned {
-        /// Those that were moved, at most 1,024.
+        /// The conversations that were repinned, at most 1,024.
         conversations: Vec<ConversationId>,
-        /// To which plan.
+        /// The routing configuration version that they are now pinned to.
         plan: PlanVersion,
     },
-    /// A leader started. Nobody; every lease and offer has been renewed.
+    /// A new leader started and extended every lease and offer. Not published.
     LeaderStarted {
-        /// Counted within the series of quick starts.
+        /// The position of this leader change within a series of rapid changes.
         series: u32,
-        /// Every lease and offer has its full period again; else only the time without a leader was added.
+        /// Whether every lease and offer restarted with its full period. Otherwise they were
+        /// extended only by the time without a leader.
         full: bool,
         /// The time without a leader, in milliseconds.
         without_leader_ms: u64,
-        /// Milliseconds that the wall clock adds to cell time after a restart of all voters.
+        /// Milliseconds by which cell time advanced to follow the wall clock after all voters
+        /// restarted.
         moved_ms: u64,
     },
-    /// Too many, or no longer too many, offers of a queue lapse. Floor streams, alarms.
+    /// A spike of expired offers in a queue started or ended. Published to supervisor streams and
+    /// alarms.
     SpikeChanged {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// Since when agents' states stand still, `None` when they move again.
+        /// When the spike started, or `None` if it has ended. Missed offers do not penalize agents
+        /// during a spike.
         since: Option<CellTime>,
     },
-    /// Something that a person should see. Floor streams, alarms.
+    /// A condition needs human attention. Published to supervisor streams and alarms.
     Alarm(Alarm),
-    /// Sealed conversations left the state, because archives have them. Nobody: who reads one reads the
-    /// archive from now on.
+    /// Sealed conversations were removed from the state because the archives have stored them. Not
+    /// published; later reads use the archive.
     Archived(ArchivedUpto),
-    /// A checkpoint was agreed on. Nobody.
+    /// A checkpoint was recorded. Not published.
     Checkpointed {
-        /// What a majority had.
+        /// The hashes that a majority of voters agreed on.
         mark: Mark,
     },
-    /// Somebody decided where a conversation goes, without an offer. Floor streams.
+    /// A routing decision was made without an offer. Published to supervisor streams.
     Decided {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Why it goes there.
+        /// The routing decision.
         receipt: Arc<Receipt>,
     },
-    /// A supervisor paused a queue or let it go on. Floor streams.
+    /// A supervisor paused or resumed a queue. Published to supervisor streams.
     QueueSteered {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// What was done.
+        /// The supervisor's action.
         steered: Box<Steered>,
     },
-    /// Waiting work of a queue was taken out of the lines in which agents are found, or put back. Nobody.
+    /// A batch of a queue's conversations was parked (excluded from matching) or unparked. Not
+    /// published.
     StoodAside {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// From this place on it stands aside; at most 1,024 conversations were moved.
+        /// Conversations at or after this sort key are now parked. One event moves at most 1,024
+        /// conversations.
         from: Option<LineKey>,
     },
-    /// An agent of another cell is wanted. The leader, which asks that cell.
+    /// A remote agent request was started. Consumed by the leader, which sends it to the other
+    /// cell.
     ClaimStarted {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// For which conversation.
+        /// The conversation that needs an agent.
         conversation: ConversationId,
-        /// The one agent who is asked, for whom it is kept; `None` for any.
+        /// The specific agent that the conversation is waiting for, or `None` for any eligible
+        /// agent.
         only: Option<AgentId>,
-        /// Where nobody is free it waits in the line of that cell.
+        /// Whether the request waits in the other cell's queue if no agent is available.
         in_line: bool,
-        /// Why that cell; `None` where one agent is asked, whose cell it is.
+        /// Why that cell was selected, or `None` if the request is for a specific agent of that
+        /// cell.
         choice: Option<Arc<Choice>>,
     },
-    /// Units of an agent of another cell are taken for a conversation. Nobody: the offer tells.
+    /// A remote agent was reserved for a conversation. Not published, because the offer that
+    /// follows is.
     ClaimHeld {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// For which conversation.
+        /// The conversation for which the agent was reserved.
         conversation: ConversationId,
-        /// Whose units.
+        /// The reserved agent.
         agent: AgentId,
-        /// The login.
+        /// The agent's session.
         session: Session,
     },
-    /// A claim is over, and the agent's cell is told. The leader.
+    /// A remote agent request ended. Consumed by the leader, which sends the release to the agent's
+    /// cell.
     ClaimEnded {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// How.
+        /// How the reservation ended.
         end: SlotEnd,
     },
-    /// A claim is settled on both sides. Nobody.
+    /// Both cells have released a remote agent request. Not published.
     ClaimSettled {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
     },
-    /// Another cell's claim was answered. The leader, which tells that cell; the agent's stream.
+    /// Another cell's request for an agent was answered. Published to the agent, and consumed by
+    /// the leader, which sends the reply.
     SlotAnswered {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// Every claim of that cell with a lower number is settled.
+        /// Every request from that cell with a lower number has been released.
         settled_below: u64,
-        /// The slot that was taken, `None` where nobody is free.
+        /// The new reservation, or `None` if no agent is available.
         slot: Option<Box<Slot>>,
     },
-    /// Another cell's claim waits in the line of this one, at this place from now on. Nobody: that cell asks again.
+    /// Another cell's request was queued in this cell, or its position was updated. Not published,
+    /// because that cell polls.
     ClaimInLine {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// Every claim of that cell with a lower number is settled.
+        /// Every request from that cell with a lower number has been released.
         settled_below: u64,
-        /// What is wanted, and where it stands.
+        /// The request's criteria and queue position.
         place: Box<InLine>,
     },
-    /// Another cell's claim is settled. The agent's stream.
+    /// Another cell's reservation was released. Published to the agent.
     SlotFreed {
-        /// The claim.
+        /// The ID of the remote agent request.
         offer: OfferId,
-        /// How it ended.
+        /// How the reservation ended.
         end: SlotEnd,
     },
 }
 
-/// An offer.
+/// The details of a new offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OfferMade {
-    /// Its id.
+    /// The ID of the offer.
     pub offer: OfferId,
-    /// Whose it is.
+    /// The agent who receives the offer.
     pub agent: AgentId,
-    /// The conversation.
+    /// The ID of the offered conversation.
     pub conversation: ConversationId,
-    /// Its queue.
+    /// The conversation's queue.
     pub queue: QueueId,
     /// The customer's site.
     pub site: SiteId,
-    /// The epoch that an accept must name.
+    /// The owner epoch that the agent must send when accepting.
     pub owner_epoch: OwnerEpoch,
-    /// When it lapses, unless a leader's start renews it.
+    /// When the offer expires, unless a leader change extends it.
     pub expires_at: CellTime,
-    /// The customer.
+    /// The customer's key.
     pub customer: CustomerKey,
-    /// Milliseconds since the conversation first entered a line.
+    /// Milliseconds since the conversation first entered a queue.
     pub waited_ms: u64,
-    /// Why this agent.
+    /// The routing decision that selected this agent.
     pub receipt: Arc<Receipt>,
 }
 
-/// What runs out soon.
+/// The kind of warning about a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Warning {
-    /// The first reply after the accept.
+    /// The agent's first reply after accepting is due soon.
     FirstReply,
-    /// The customer's silence.
+    /// The customer is idle, and the conversation will soon be put on hold.
     CustomerSilent,
-    /// The owner is out of reach, and the queue's policy is to tell only.
+    /// The owner is unreachable, and the queue's policy is only to notify.
     OwnerLost,
 }
 
-/// A step of the floor's counters.
+/// A change to a queue's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tally {
-    /// Entered the queue.
+    /// A conversation entered the queue.
     Entered,
-    /// Accepted, for the first time in this queue.
+    /// A conversation was accepted for the first time in this queue.
     Answered {
         /// Time in the queue, in milliseconds.
         wait_ms: u64,
-        /// Within the objective's threshold.
+        /// Whether the wait was within the service level threshold.
         within: bool,
     },
     /// The customer left while waiting.
     Abandoned {
         /// Time in the queue, in milliseconds.
         wait_ms: u64,
-        /// Within the objective's threshold.
+        /// Whether the wait was within the service level threshold.
         within: bool,
-        /// Sooner than the channel's short-abandon threshold.
+        /// Whether the wait was below the channel's short-abandon threshold.
         short: bool,
     },
-    /// Back to the line after an accept.
+    /// An accepted conversation returned to the queue.
     Requeued,
-    /// Passed on.
+    /// A conversation was transferred.
     Transferred,
-    /// An agent worked on it.
+    /// An agent spent time on a conversation.
     Worked {
-        /// For so long.
+        /// The time spent, in milliseconds.
         ms: u64,
-        /// After-contact work.
+        /// Whether the time was wrap-up (after-contact work).
         wrap_up: bool,
     },
-    /// Ended after an agent had worked on it.
+    /// A conversation ended after an agent had worked on it.
     Handled,
-    /// An agent's first message.
+    /// An agent sent the first response in a conversation.
     FirstResponse {
-        /// Since the opening, in milliseconds.
+        /// The time since the conversation was opened, in milliseconds.
         ms: u64,
     },
-    /// Rated.
+    /// A customer rated a conversation.
     Rated {
-        /// 1 to 5.
+        /// The score, from 1 to 5.
         score: u32,
     },
 }
 
-/// In which object a request is remembered.
+/// The object that stores a request's idempotency record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Object {
     /// A conversation.
     Conversation(ConversationId),
     /// An agent.
     Agent(AgentId),
-    /// A customer's entry.
+    /// A customer record.
     Customer(AccountId, CustomerKey),
     /// A queue.
     Queue(QueueId),
 }
 
-/// Whose deadline.
+/// The agent or conversation that a deadline belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// An agent's: the end of a pause.
+    /// An agent's deadline, such as the end of a backoff.
     Agent(AgentId),
-    /// A conversation's.
+    /// A conversation's deadline.
     Conversation(LogIndex),
 }
 
-/// What a person should see.
+/// A condition that needs human attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Alarm {
-    /// Leaders change too often.
+    /// The cell's leader changes too often.
     LeaderUnstable {
-        /// Starts in the series.
+        /// The number of leader changes in the current series.
         starts: u32,
     },
-    /// Too many offers of a queue lapse; agents' states stand still.
+    /// Too many of a queue's offers are expiring. Agents are not penalized for missed offers while
+    /// this lasts.
     OffersLapse {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// Lapsed within the window.
+        /// The number of offers that expired within the window.
         lapsed: u32,
-        /// Ended within the window.
+        /// The total number of offers that ended within the window.
         ended: u32,
     },
-    /// No agent of the plan may serve this queue.
+    /// No agent in the routing configuration is eligible for a queue.
     NobodyEligible {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
     },
-    /// A command without a conversation broke and was answered alone.
+    /// A command that targets no conversation caused a panic. Only that command was refused.
     Defect {
-        /// Where.
+        /// The log index at which the defect occurred.
         index: LogIndex,
     },
 }

@@ -1,6 +1,7 @@
-//! Why a conversation waits and why an agent has no work, read from the state at one index.
-//! Promise: changes nothing, bounded in size, judged by the rules that match.
-//! Not here: what was decided before (`receipts`), sentences for people (`cli`).
+//! Explains why a conversation is waiting and why an agent has no work, based on the current state.
+//!
+//! These queries are read-only, return bounded results and use the same rules as matching. See
+//! `routing_decisions` for past decisions. The `cli` crate turns the results into text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,148 +16,157 @@ use super::state::{OFFER_SHARDS, State};
 use crate::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, QueueId};
 use crate::plan::{Requirement, Residency};
 
-/// Agents named with why they do not get a conversation: a team, and a screen.
+/// Maximum number of agents listed in a wait explanation: about one team, or one screen.
 pub const AGENTS_EXPLAINED_MAX: usize = 64;
-/// Conversations at the head of each line that are looked at for an agent.
+/// Number of conversations at the head of each queue that are examined when explaining an idle
+/// agent.
 pub const LINE_EXPLAINED_MAX: usize = 256;
-/// Kinds of waiting work that are shown to an agent.
+/// Maximum number of kinds of waiting work listed when explaining an idle agent.
 pub const WORK_EXPLAINED_MAX: usize = 64;
-/// The cell's last offers whose conversations are looked through for an agent's name: with 8 receipts of 13
-/// names each 53,000 comparisons, a millisecond.
+/// Number of recent offers whose conversations are searched for mentions of an agent. With 8
+/// routing decisions of 13 agents each, this is 53,000 comparisons, or about a millisecond.
 pub const OFFERS_SEARCHED_MAX: u64 = 512;
-/// Receipts that name an agent, newest first.
+/// Maximum number of routing decisions returned that mention an agent, newest first.
 pub const MENTIONS_MAX: usize = 8;
 
-/// A reason for which a conversation waits.
+/// A reason that a conversation is waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitCause<'s> {
-    /// It was set aside after a defect at this log index.
+    /// The conversation was quarantined after a defect at this log index.
     SetAside(LogIndex),
-    /// A supervisor has paused its queue.
+    /// A supervisor has paused the queue.
     PausedByStaff(&'s Steered),
-    /// The floor plan pauses its queue.
+    /// The routing configuration pauses the queue.
     PausedByPlan,
-    /// It is kept for one agent until then.
+    /// The conversation waits exclusively for this agent until the given time.
     KeptFor(&'s AgentId, CellTime),
-    /// It waits in one agent's own line.
+    /// The conversation waits in this agent's personal queue.
     OwnLine(&'s AgentId),
-    /// No agent of the plan has what is required.
+    /// No agent in the routing configuration meets the requirements.
     NobodyEligible,
-    /// Nobody who has it is logged in.
+    /// No eligible agent is signed in.
     NobodyLoggedIn,
-    /// Everybody who has it and is logged in is taken, away or not asked for it.
+    /// All signed-in, eligible agents are busy, unavailable or skipped for this conversation.
     NobodyFree,
-    /// So many are before it in its line, for agents who are free.
+    /// Agents are available, but this many conversations are ahead in the queue.
     BehindOthers(u64),
-    /// Its account lets agents of these sites alone serve it: nobody else is asked, here or in other cells.
+    /// The channel account only allows agents at these sites. Other agents are not considered, in
+    /// this cell or any other.
     KeptWithin(&'s Residency),
 }
 
-/// An agent beside a conversation that waits.
+/// An agent's availability for a waiting conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing<'s> {
-    /// Who.
+    /// The agent's record.
     pub agent: &'s Agent,
-    /// Why the agent does not get it; `None` for one who is free.
+    /// Why the agent is not offered the conversation, or `None` if they are available.
     pub why: Option<Exclusion>,
-    /// When that ends by itself, if it does.
+    /// When the exclusion expires, if it is time-limited.
     pub until: Option<CellTime>,
 }
 
-/// Why a conversation waits.
+/// An explanation of why a conversation is waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waits<'s> {
-    /// The reasons, the one to mend first at the head.
+    /// The causes, starting with the one to fix first.
     pub causes: Vec<WaitCause<'s>>,
-    /// What an agent must have.
+    /// The requirements that an agent must meet.
     pub requires: &'s [Requirement],
-    /// Where an agent must sit.
+    /// The sites whose agents may serve the conversation.
     pub residency: &'s Residency,
-    /// When more agents may serve it, if it waits for so long.
+    /// When the next overflow step starts, if there is one.
     pub widens_at: Option<CellTime>,
-    /// How many wait in its queue.
+    /// The number of conversations waiting in the queue.
     pub line: u64,
-    /// Agents of the plan who have what is required, at sites where it may be served.
+    /// The number of configured agents who meet the requirements and work at an allowed site.
     pub eligible: u32,
-    /// Those among them who are logged in.
+    /// The number of eligible agents who are signed in.
     pub logged_in: u32,
-    /// They, free ones first, and those who sit elsewhere; at most 64.
+    /// The signed-in agents who meet the requirements, available ones first, at most 64. Includes
+    /// agents at sites that are not allowed.
     pub agents: Vec<Standing<'s>>,
-    /// How many more there are.
+    /// The number of additional agents that are not listed.
     pub agents_more: u32,
 }
 
-/// A reason for which an agent has no work, or no more.
+/// A reason that an agent gets no new work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdleCause<'s> {
-    /// The newest plan lacks the agent.
+    /// The agent was removed from the routing configuration.
     Retired,
-    /// Not logged in since then.
+    /// The agent has been signed out since the given time.
     LoggedOut(CellTime),
-    /// The client has been silent since then.
+    /// The agent's client has been silent since the given time.
     Unreachable(LeaseState, CellTime),
-    /// Takes no work since then, for a reason.
+    /// The agent has been not ready, for the given reason, since the given time. Includes the
+    /// supervisor override, if any.
     NotReady(&'s str, CellTime, Option<&'s SetBy>),
-    /// Takes no work after the present one, for a reason.
+    /// The agent becomes not ready after their current work, for the given reason.
     NotReadyNext(&'s str),
-    /// Nothing waits.
+    /// No conversations are waiting.
     NothingWaits,
-    /// What waits needs what the agent lacks.
+    /// The agent does not meet the requirements of any waiting conversation.
     NothingFits,
 }
 
-/// What keeps an agent from work, and when that ends by itself.
+/// The reason that an agent is unavailable, and when it expires if it is time-limited.
 pub type Busy = (Exclusion, Option<CellTime>);
 
-/// Why work of one kind does not come to an agent. What is due to the work comes before what is due to the agent, who may be
-/// logged in to another cell.
+/// The reason that one kind of waiting work is not offered to an agent.
+///
+/// Reasons that concern the work take precedence over reasons that concern the agent, who may be
+/// signed in to another cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkWhy<'s> {
-    /// The agent lacks this.
+    /// The agent does not meet this requirement.
     Lacks(&'s Requirement),
     /// The queue is paused.
     Paused,
-    /// The agent is not free for it, and when that ends by itself.
+    /// The agent is unavailable for this work. Includes the expiry time if the exclusion is
+    /// time-limited.
     Busy(Exclusion, Option<CellTime>),
-    /// All of it was declined by the agent, or taken from the agent, a moment ago.
+    /// The agent recently declined, or was removed from, all of these conversations, and is skipped
+    /// until the given time.
     Declined(CellTime),
-    /// All of it waits for other agents alone.
+    /// All of these conversations wait exclusively for other agents.
     KeptForOthers,
-    /// Nothing: the agent is asked next.
+    /// Nothing prevents it: the agent is next to get an offer.
     Next,
 }
 
-/// Waiting work of one queue and channel, as one agent sees it.
+/// The waiting conversations of one queue and channel, from one agent's perspective.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Work<'s> {
-    /// The queue.
+    /// The ID of the queue.
     pub queue: &'s QueueId,
-    /// The channel.
+    /// The ID of the channel.
     pub channel: &'s ChannelId,
-    /// How many of it are among the first 256 of the line.
+    /// The number of conversations on this channel among the first 256 in the queue.
     pub waiting: u32,
-    /// The first of them.
+    /// The first of these conversations.
     pub first: ConversationId,
-    /// Why it does not come to the agent.
+    /// Why these conversations are not offered to the agent.
     pub why: WorkWhy<'s>,
 }
 
-/// Why an agent has no work, or no more.
+/// An explanation of why an agent gets no new work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Idle<'s> {
-    /// The reasons, the one to mend first at the head.
+    /// The causes, starting with the one to fix first.
     pub causes: Vec<IdleCause<'s>>,
-    /// What waits, at most 64 kinds, by queue and channel.
+    /// The waiting work by queue and channel, at most 64 entries.
     pub work: Vec<Work<'s>>,
-    /// Whether the agent could take one more of each channel of the plan: what keeps the agent from it, and when that ends by
-    /// itself.
+    /// For each configured channel, what prevents the agent from taking another conversation, or
+    /// `None` if nothing does.
     pub channels: Vec<(&'s ChannelId, Option<Busy>)>,
-    /// Receipts that name the agent, newest first, at most 8, from the cell's last 512 offers.
+    /// Up to 8 routing decisions that mention the agent, newest first, from the cell's last 512
+    /// offers.
     pub mentions: Vec<(ConversationId, Arc<Receipt>)>,
 }
 
 impl State {
-    /// Why a conversation waits; `None` if it does not.
+    /// Explains why a conversation is waiting. Returns `None` if it is not queued.
     pub fn waits<'s>(&'s self, conversation: &'s Conversation) -> Option<Waits<'s>> {
         let Phase::Queued(waiting) = &conversation.phase else {
             return None;
@@ -170,7 +180,7 @@ impl State {
         });
         let (mut eligible, mut logged_in, mut agents) = (0, 0, Vec::new());
         for agent in asked {
-            // Whoever sits elsewhere than it may be served is named all the same.
+            // Agents at sites that are not allowed are listed, but not counted as eligible.
             let may_serve = u32::from(self.may_serve_at(&agent.profile.site, conversation));
             eligible += may_serve;
             if agent.session.is_some() {
@@ -216,7 +226,7 @@ impl State {
         })
     }
 
-    /// What keeps a conversation from being offered to anybody.
+    /// Returns the causes that prevent a conversation from being offered to any agent.
     fn hindrances<'s>(&'s self, conversation: &Conversation) -> Vec<WaitCause<'s>> {
         let record = self.queues.get(&conversation.queue);
         let mut causes = Vec::new();
@@ -229,7 +239,7 @@ impl State {
         causes
     }
 
-    /// Why an agent who may serve a conversation does not get it.
+    /// Returns whether an eligible agent is available for a conversation, and if not, why.
     fn beside<'s>(&'s self, conversation: &Conversation, agent: &'s Agent) -> Standing<'s> {
         let channel = &conversation.channel;
         if !self.may_serve_at(&agent.profile.site, conversation) {
@@ -252,13 +262,13 @@ impl State {
         Standing { agent, why, until }
     }
 
-    /// What an agent of this cell holds, here and for other cells.
+    /// Returns a local agent's load, including reservations for other cells.
     pub fn load_of(&self, name: &AgentId) -> Load {
         let index = self.derived.agents.get(name);
         index.map(|index| index.load.clone()).unwrap_or_default()
     }
 
-    /// Why an agent has no work, or no more; `None` for one whom the cell does not know.
+    /// Explains why an agent gets no new work. Returns `None` if the agent is unknown to this cell.
     pub fn idle<'s>(&'s self, name: &AgentId) -> Option<Idle<'s>> {
         let agent = &**self.agents.get(name)?;
         let work = self.work_beside(agent);
@@ -300,7 +310,7 @@ impl State {
         })
     }
 
-    /// What waits, by queue and channel, as an agent sees it.
+    /// Returns the waiting work by queue and channel, from an agent's perspective.
     fn work_beside<'s>(&'s self, agent: &Agent) -> Vec<Work<'s>> {
         let load = self.load_of(&agent.name);
         let mut all = Vec::new();
@@ -326,7 +336,8 @@ impl State {
         all
     }
 
-    /// Why none of this work, of one queue and channel, comes to an agent.
+    /// Returns why none of these conversations, all of one queue and channel, is offered to an
+    /// agent.
     fn why_not<'s>(
         &'s self,
         agent: &Agent,
@@ -373,13 +384,14 @@ impl State {
         }
     }
 
-    /// What keeps an agent from one more conversation of a channel.
+    /// Returns what prevents an agent from taking another conversation on a channel, if anything.
     fn busy(&self, agent: &Agent, load: &Load, channel: &ChannelId) -> Option<Busy> {
         let why = can_take(self, agent, load, channel).err()?;
         Some((why, pause_until(agent, channel, why)))
     }
 
-    /// Receipts of the cell's last offers' conversations that name an agent, newest first.
+    /// Returns the routing decisions of recently offered conversations that mention an agent,
+    /// newest first.
     fn mentions(&self, name: &AgentId) -> Vec<(ConversationId, Arc<Receipt>)> {
         let last = self.meta.offers;
         let mut looked = BTreeSet::new();
@@ -407,7 +419,7 @@ impl State {
         found
     }
 
-    /// The conversation of an offer of this cell, open or among those that have ended last.
+    /// Returns the conversation of a local offer that is open or ended recently.
     fn conversation_of_offer(&self, n: u64) -> Option<LogIndex> {
         let open = self.derived.offers.get(&(n, self.meta.cell)).copied();
         open.or_else(|| {
@@ -419,14 +431,14 @@ impl State {
     }
 }
 
-/// Until when an agent is not asked for a conversation.
+/// Returns the time until which an agent is skipped for a conversation.
 fn passed_until(conversation: &Conversation, name: &AgentId) -> Option<CellTime> {
     let passed = conversation.passed_over.iter();
     let mut passed = passed.filter(|passed| passed.agent == *name);
     passed.next().map(|passed| passed.until)
 }
 
-/// When a pause ends that keeps an agent from work on a channel.
+/// Returns when an agent's backoff or ramp-up delay on a channel ends.
 fn pause_until(agent: &Agent, channel: &ChannelId, why: Exclusion) -> Option<CellTime> {
     match why {
         Exclusion::BackOff => agent.pause(channel).map(|pause| pause.until),

@@ -1,6 +1,7 @@
-//! A hash of what a command asks, so that a request id cannot come back with another content.
-//! Promise: the same on every replica and in every build; epochs and sessions are left out.
-//! Not here: messages, whose content is compared itself.
+//! Hashes a command's payload, to detect a request ID that is reused with different content.
+//!
+//! The hash is the same on every replica and in every build. It excludes epochs and sessions.
+//! Messages are not hashed, because their content is compared directly.
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -8,11 +9,11 @@ use super::command::{Assign, Close, Intent, Open, Rate, SetGroup, Target, Transf
 use crate::ids::Body;
 use crate::plan::Pool;
 
-/// Collects the fields of a command in order.
+/// Hashes the fields of a command in order.
 pub(crate) struct Fingerprint(Xxh3);
 
 impl Fingerprint {
-    /// Begins with the kind of the command.
+    /// Starts a hash with the kind of the command.
     pub(crate) fn of(kind: &str) -> Self {
         Self(Xxh3::new()).text(kind)
     }
@@ -70,7 +71,8 @@ pub(crate) fn of_open(open: &Open) -> u64 {
     for topic in &open.topics {
         print = print.text(topic);
     }
-    // Without any the hash stays what it was: the machine's chain covers it.
+    // No length prefix, so that a command without attributes keeps its hash. The state machine's
+    // hash chain depends on it.
     for said in &open.attributes {
         print = print.text(said.name.as_str()).text(&said.value);
     }
@@ -94,7 +96,7 @@ pub(crate) fn of_rate(rate: &Rate) -> u64 {
 pub(crate) fn of_transfer(transfer: &Transfer) -> u64 {
     let print = Fingerprint::of("transfer");
     let print = match &transfer.target {
-        // The agent's cell may be another one when the same is asked again.
+        // The agent's cell is excluded, because it may differ when the request is retried.
         Target::Agent(to) => print
             .number(1)
             .text(to.agent.as_str())

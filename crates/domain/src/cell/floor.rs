@@ -1,6 +1,7 @@
-//! A queue's record and the customers' entries: counters, the window of lapsed offers.
-//! Promise: every counter is a fold of the log.
-//! Not here: shares and percentages (`service_level`); what waits now (`derived`).
+//! Queue and customer records, including queue counters and the sliding window of expired offers.
+//!
+//! Every counter can be recomputed from the log. See `service_level` for percentages and `indexes`
+//! for the conversations that are currently waiting.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,75 +14,83 @@ use crate::ids::{
 };
 use crate::plan::QueuePlan;
 
-/// Width of the window in which lapsed offers are compared with all, in seconds.
+/// Length in seconds of the window over which the share of expired offers is measured.
 pub const SPIKE_WINDOW_S: u64 = 60;
-/// Length of the slices in which a queue's last half hour is counted, in milliseconds of cell time.
+/// Length of one time slice of a queue's recent counters, in milliseconds of cell time.
 pub const RECENT_SLICE_MS: u64 = 300_000;
-/// So many slices are recent, the present one among them: 25 to 30 minutes.
+/// Number of time slices that count as recent, including the current one. This covers 25 to 30
+/// minutes.
 pub const RECENT_SLICES: u64 = 6;
-/// Ended offers remembered per shard, so that a late answer learns who was first: 64 shards x 256.
+/// Number of ended offers kept in each of the 64 shards, so that a late response can report who
+/// accepted first.
 pub const ENDED_OFFERS_MAX: usize = 256;
 
-/// One queue.
+/// The stored state of one queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueRecord {
-    /// The name.
+    /// The ID of the queue.
     pub name: QueueId,
-    /// The newest plan that has this queue.
+    /// The queue's settings from the newest routing configuration that defines it.
     pub plan: Arc<QueuePlan>,
-    /// The newest plan lacks it: it takes nothing new and serves what it has.
+    /// Whether the queue was removed from the routing configuration. A retired queue accepts no new
+    /// conversations but still serves those it has.
     pub retired: bool,
-    /// What has happened, per site of the customer.
+    /// The lifetime counters for each customer site.
     pub totals: BTreeMap<SiteId, Totals>,
-    /// What has happened within the last half hour, oldest first.
+    /// The counters for the last half hour, oldest slice first.
     pub recent: Vec<RecentSlice>,
-    /// Offers that ended within the last minute, per second, oldest first.
+    /// Per-second counts of the offers that ended in the last minute, oldest first.
     pub window: VecDeque<SpikeSecond>,
-    /// Agents' states stand still since then, because too many offers lapsed.
+    /// When the current spike of expired offers started. Missed offers do not penalize agents
+    /// during a spike.
     pub spike_since: Option<CellTime>,
-    /// The last supervisor's act: whoever paused the queue, or let it go on. Plans do not change it.
+    /// The last supervisor action that paused or resumed the queue. Routing configuration changes
+    /// do not affect it.
     pub steered: Option<Box<Steered>>,
-    /// From this place on, work stands aside from the lines in which agents are found: everything while
-    /// paused, nothing while not, a part while lines are being moved.
+    /// Conversations at or after this sort key are parked, which excludes them from matching. This
+    /// covers all conversations while the queue is paused, none while it is not, and some during
+    /// the transition.
     pub aside_from: Option<LineKey>,
-    /// So many steps of the plan's widening hold for everybody who waits here, however short.
+    /// The number of overflow steps that apply to every conversation in the queue, regardless of
+    /// its wait.
     pub widened: u8,
-    /// Answers to supervisors given within ten minutes.
+    /// Idempotency records for the supervisor requests of the last ten minutes.
     pub requests: Vec<Remembered>,
 }
 
-/// A supervisor's hand on a queue.
+/// A supervisor's action to pause or resume a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Steered {
-    /// Whether the queue is paused by it.
+    /// True if the action paused the queue, false if it resumed it.
     pub paused: bool,
-    /// Who.
+    /// The supervisor who performed the action.
     pub by: StaffId,
-    /// Why, at most 1 KiB.
+    /// The supervisor's reason, at most 1 KiB.
     pub why: Box<str>,
-    /// When, cell time.
+    /// The time of the action, in cell time.
     pub at: CellTime,
-    /// When, the leader's wall clock in Unix milliseconds, for display.
+    /// The time of the action on the leader's wall clock, in Unix milliseconds, for display.
     pub wall_ms: u64,
 }
 
 impl QueueRecord {
-    /// The supervisor's act by which it is paused at present.
+    /// Returns the supervisor action that currently pauses the queue, if any.
     pub fn paused_by(&self) -> Option<&Steered> {
         self.steered.as_deref().filter(|steered| steered.paused)
     }
 
-    /// Whether work at this place stands aside.
+    /// Returns true if the conversation with this sort key is parked.
     pub(crate) fn is_aside(&self, place: LineKey) -> bool {
         self.aside_from.is_some_and(|from| place >= from)
     }
 
-    /// From where on work is to stand aside.
+    /// Returns the value that `parked_from` should reach, given whether a supervisor has paused the
+    /// queue.
     pub(crate) fn aside_wanted(&self) -> Option<LineKey> {
         self.paused_by().map(|_| LineKey::FIRST)
     }
 
-    /// What has happened within the last half hour, per site of the customer.
+    /// Returns the counters for the last half hour, per customer site.
     pub fn recent(&self, now: CellTime) -> BTreeMap<SiteId, Totals> {
         let slice = now.0 / RECENT_SLICE_MS;
         let mut sites: BTreeMap<SiteId, Totals> = BTreeMap::new();
@@ -92,7 +101,8 @@ impl QueueRecord {
         sites
     }
 
-    /// The counters of a site for the present slice. Slices that are recent no longer go.
+    /// Returns a site's counters for the current time slice, and drops slices that are no longer
+    /// recent.
     pub(crate) fn present_slice(&mut self, now: CellTime, site: &SiteId) -> &mut Totals {
         let slice = now.0 / RECENT_SLICE_MS;
         self.recent.retain(|one| one.is_recent(slice));
@@ -109,7 +119,7 @@ impl QueueRecord {
         &mut self.recent[at].totals
     }
 
-    /// Offers that ended within the last minute, and those among them that lapsed.
+    /// Returns the number of offers that ended in the last minute, and how many of them expired.
     pub(crate) fn last_minute(&self, now: CellTime) -> (u32, u32) {
         let second = now.0 / 1_000;
         let recent = self
@@ -122,25 +132,25 @@ impl QueueRecord {
     }
 }
 
-/// Offers of one second of cell time.
+/// The offer counts for one second of cell time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpikeSecond {
-    /// The second.
+    /// The second of cell time that the counts cover.
     pub second: u64,
-    /// Offers that ended in it.
+    /// The number of offers that ended in this second.
     pub ended: u32,
-    /// Those among them that lapsed.
+    /// The number of those offers that expired.
     pub lapsed: u32,
 }
 
-/// What has happened in a queue in five minutes to customers of one site.
+/// A queue's counters for one customer site over five minutes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecentSlice {
-    /// Which five minutes of cell time, from 0.
+    /// The zero-based index of the five-minute slice of cell time.
     pub slice: u64,
-    /// The site of the customers.
+    /// The customer site.
     pub site: SiteId,
-    /// What has happened in them.
+    /// The counters for this slice.
     pub totals: Totals,
 }
 
@@ -150,99 +160,101 @@ impl RecentSlice {
     }
 }
 
-/// What has happened since the queue exists, or within a part of that time; sums in milliseconds.
+/// A queue's counters over its lifetime or a shorter period. Durations are totals in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     /// Conversations that entered the queue.
     pub entered: u64,
-    /// Accepted by an agent.
+    /// Conversations that an agent accepted.
     pub answered: u64,
-    /// Accepted within the threshold.
+    /// Conversations accepted within the service level threshold.
     pub answered_in: u64,
-    /// The customer left while waiting, short ones included.
+    /// Conversations abandoned while waiting, including short abandons.
     pub abandoned: u64,
-    /// Left within the threshold.
+    /// Conversations abandoned within the service level threshold.
     pub abandoned_in: u64,
-    /// Left sooner than the channel's short-abandon threshold.
+    /// Conversations abandoned before the channel's short-abandon threshold.
     pub abandoned_short: u64,
-    /// Went back to the line after an accept.
+    /// Conversations that returned to the queue after being accepted.
     pub requeued: u64,
-    /// Passed on to another queue or agent.
+    /// Conversations transferred to another queue or agent.
     pub transferred: u64,
-    /// Ended after an agent had worked on it.
+    /// Conversations that ended after an agent had worked on them.
     pub handled: u64,
-    /// Time in the queue of the answered.
+    /// The total queue time of answered conversations.
     pub answer_wait_ms: u64,
-    /// Longest time in the queue of an answered one.
+    /// The longest queue time of an answered conversation.
     pub answer_wait_ms_max: u64,
-    /// Time in the queue of the abandoned.
+    /// The total queue time of abandoned conversations.
     pub abandon_wait_ms: u64,
-    /// Work on conversations, after-contact work included.
+    /// The total handle time, including wrap-up.
     pub handle_ms: u64,
-    /// After-contact work alone.
+    /// The total wrap-up time.
     pub wrap_up_ms: u64,
-    /// Conversations in which an agent has written.
+    /// Conversations in which an agent has sent a message.
     pub first_responses: u64,
-    /// Opening to the agent's first message.
+    /// The total time from opening to the agent's first message.
     pub first_response_ms: u64,
     /// Offers made.
     pub offers: u64,
-    /// Offers that lapsed.
+    /// Offers that expired.
     pub offers_lapsed: u64,
     /// Offers declined.
     pub offers_declined: u64,
     /// Offers rescinded.
     pub offers_rescinded: u64,
-    /// Offers cancelled, because the customer left.
+    /// Offers canceled because the customer left.
     pub offers_cancelled: u64,
     /// Ratings given.
     pub ratings: u64,
-    /// Sum of their scores.
+    /// The sum of the rating scores.
     pub rating_sum: u64,
 }
 
 impl Totals {
-    /// How often an agent was done with a conversation, passed it on or lost it: what `handle_ms` is the work on.
+    /// Returns the number of times that an agent finished, transferred or lost a conversation.
+    /// Dividing `handle_ms` by this gives the average handle time (AHT).
     pub fn worked_on(&self) -> u64 {
         let handed_on = self.transferred.saturating_add(self.requeued);
         self.handled.saturating_add(handed_on)
     }
 }
 
-/// A customer on one account.
+/// The stored state of one customer on one channel account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CustomerRecord {
-    /// The account.
+    /// The channel account.
     pub account: AccountId,
-    /// The customer.
+    /// The customer's key on that account.
     pub customer: CustomerKey,
-    /// The conversation that is open for the customer.
+    /// The customer's open conversation, if any.
     pub open: Option<ConversationId>,
-    /// The last one, open or ended.
+    /// The customer's most recent conversation, open or ended.
     pub last: Option<ConversationId>,
-    /// Answers to `open` given within ten minutes.
+    /// Idempotency records for the `Open` requests of the last ten minutes.
     pub requests: Vec<Remembered>,
-    /// The cell that had the customer before, until the customer has begun here: something may be open there.
+    /// The customer's previous cell, which may still have an open conversation. Cleared when the
+    /// customer starts a conversation here.
     pub busy_in: Option<CellId>,
 }
 
 /// How an offer ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OfferOutcome {
-    /// The agent took it.
+    /// The agent accepted the offer.
     Accepted,
-    /// The agent passed it by.
+    /// The agent declined the offer.
     Declined,
-    /// Nobody answered in time.
+    /// The agent did not respond in time.
     Expired,
-    /// We took it back.
+    /// The system withdrew the offer.
     Rescinded,
     /// The customer left.
     Cancelled,
 }
 
 impl OfferOutcome {
-    /// The outcome as a word.
+    /// Returns the name of the outcome in lowercase.
     pub fn word(self) -> &'static str {
         match self {
             Self::Accepted => "accepted",
@@ -254,17 +266,17 @@ impl OfferOutcome {
     }
 }
 
-/// An offer that has ended, kept for late answers.
+/// An offer that has ended, kept so that late responses get an accurate refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndedOffer {
-    /// The offer.
+    /// The ID of the offer.
     pub id: OfferId,
-    /// The conversation.
+    /// The ID of the offered conversation.
     pub conversation: ConversationId,
-    /// Whose it was.
+    /// The agent who had the offer.
     pub agent: AgentId,
-    /// How it ended.
+    /// How the offer ended.
     pub outcome: OfferOutcome,
-    /// When.
+    /// When the offer ended.
     pub at: CellTime,
 }

@@ -1,7 +1,11 @@
-//! Who is free for a class of work. Outsourcers stand apart, by the site whose contract limits them together.
-//! Promise: a contract that fills or frees moves no agent: whoever reads passes over all of a site at one look. Who costs the
-//! least is found among as many as there are prices, however many agents there are.
-//! Not here: how many outsourcers have (`contracts`), what agents cost (`plan::cost`), who stands in which class (`derived`).
+//! The set of available agents in a routing class.
+//!
+//! Outsourced agents are grouped by the site whose contract limits them. Reaching or dropping below
+//! a limit therefore moves no agents; readers simply skip that site's group. Finding the cheapest
+//! agent takes time proportional to the number of distinct costs, not the number of agents.
+//!
+//! See `contracts` for the contract counts and `indexes` for class membership. The routing
+//! configuration defines the costs.
 
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::iter::Peekable;
@@ -10,46 +14,49 @@ use std::sync::Arc;
 use super::capacity::FreeKey;
 use crate::ids::SiteId;
 
-/// The site whose contract limits what an agent has together with others; `None` for who is no outsourcer.
+/// The site whose contract limits an agent, or `None` if the agent is not outsourced.
 pub(crate) type Contract = Option<SiteId>;
 
-/// What an agent costs customers of other cells, by `FloorPlan::price_of`; `None` where all cost the same.
+/// An agent's routing costs for conversations of other cells, one per queue that defines costs.
+/// `None` if all agents cost the same.
 pub(crate) type Price = Option<Arc<[u64]>>;
 
-/// How an agent stands in a class while free.
+/// An available agent's entry in a routing class.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Free {
-    /// The rank among the free ones.
+    /// The agent's rank among the available agents.
     pub(crate) key: FreeKey,
-    /// How many more of its conversations the agent could take, whatever others have by the same contract.
+    /// How many more conversations of this class the agent could take, ignoring contract limits.
     pub(crate) room: u32,
-    /// By which contract the agent works.
+    /// The contract that limits the agent.
     pub(crate) contract: Contract,
-    /// What the agent costs customers of other cells.
+    /// The agent's routing costs for conversations of other cells.
     pub(crate) price: Price,
 }
 
 impl Free {
-    /// Whether both stand at the same place.
+    /// Returns true if both entries have the same position in the set, so that only their spare
+    /// capacity may differ.
     pub(crate) fn stands_as(&self, other: &Self) -> bool {
         self.key.is_same(&other.key) && self.contract == other.contract && self.price == other.price
     }
 }
 
-/// Free agents who work by one contract, or by none.
+/// The available agents who share one contract, or who have none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct FreeSet {
-    /// In the order of asking.
+    /// The agents, in offer order.
     pub(crate) keys: BTreeSet<FreeKey>,
-    /// How many more conversations those could take, each for itself.
+    /// The sum of the agents' spare capacities, ignoring contract limits.
     pub(crate) room: u64,
 }
 
-/// Everybody who is free for a class of work; no empty sets.
+/// All available agents of a routing class, grouped by contract. Empty groups are removed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct FreeAgents {
     sets: BTreeMap<Contract, FreeSet>,
-    /// The same agents by what they cost as well, where they differ in that.
+    /// The same agents grouped by routing costs and contract. Only used if costs differ between
+    /// agents.
     priced: BTreeMap<(Arc<[u64]>, Contract), BTreeSet<FreeKey>>,
 }
 
@@ -84,7 +91,7 @@ impl FreeAgents {
         }
     }
 
-    /// Somebody who stays at the same place has other room than before.
+    /// Updates the spare capacity of an agent whose position is unchanged.
     pub(crate) fn resize(&mut self, before: &Free, now: &Free) {
         if let Some(set) = self.sets.get_mut(&now.contract) {
             let room = set.room + u64::from(now.room);
@@ -92,26 +99,27 @@ impl FreeAgents {
         }
     }
 
-    /// All sets with their contracts.
+    /// Returns each group with its contract.
     pub(crate) fn sets(&self) -> impl Iterator<Item = (&Contract, &FreeSet)> {
         self.sets.iter()
     }
 
-    /// Those who may have more, where the contracts of these sites are full.
+    /// Returns the groups that may take more work, given the sites in `full` that have reached
+    /// their contract limit.
     pub(crate) fn open(&self, full: &BTreeSet<SiteId>) -> impl Iterator<Item = &FreeSet> {
         let open = self.sets.iter();
         let open = open.filter(move |(contract, _)| !is_full(contract, full));
         open.map(|(_, set)| set)
     }
 
-    /// Those whom a contract keeps from having more.
+    /// Returns the groups that are blocked by a contract limit.
     pub(crate) fn kept(&self, full: &BTreeSet<SiteId>) -> impl Iterator<Item = &FreeSet> {
         let kept = self.sets.iter();
         let kept = kept.filter(move |(contract, _)| is_full(contract, full));
         kept.map(|(_, set)| set)
     }
 
-    /// Those who may have more, apart by what they cost.
+    /// Returns the agents who may take more work, grouped by routing costs.
     pub(crate) fn by_price(
         &self,
         full: &BTreeSet<SiteId>,
@@ -121,13 +129,13 @@ impl FreeAgents {
         open.map(|((price, _), keys)| (&**price, keys))
     }
 
-    /// Whether outsourcers of a site are among them.
+    /// Returns true if any outsourced agent of `site` is in the set.
     pub(crate) fn has_outsourcers(&self, site: &SiteId) -> bool {
         let mut contracts = self.sets.keys();
         contracts.any(|contract| contract.as_ref() == Some(site))
     }
 
-    /// Those who may have more, in the order of asking.
+    /// Returns the agents who may take more work, in offer order.
     pub(crate) fn in_order<'f>(&'f self, full: &BTreeSet<SiteId>) -> InOrder<'f> {
         let mut sets = self.open(full).map(|set| set.keys.iter().peekable());
         InOrder {
@@ -137,14 +145,15 @@ impl FreeAgents {
     }
 }
 
-/// Whether a contract is one of those that are full.
+/// Returns true if a contract's site is in `full`, the set of sites that have reached their limit.
 pub(crate) fn is_full(contract: &Contract, full: &BTreeSet<SiteId>) -> bool {
     contract.as_ref().is_some_and(|site| full.contains(site))
 }
 
 type Keys<'f> = Peekable<btree_set::Iter<'f, FreeKey>>;
 
-/// Several sets as one, in the order of asking. There are as many as sites with outsourcers, and one more; mostly that one alone.
+/// Merges several groups of agents in offer order. There is one group per site with outsourced
+/// agents and one for all other agents, which is usually the only one.
 #[derive(Clone)]
 pub(crate) struct InOrder<'f> {
     first: Option<Keys<'f>>,

@@ -1,8 +1,10 @@
-//! The buckets whose customers' conversations are born in this cell; who may still have something open here, or is free
-//! to leave.
-//! Promise: a cell that knows its buckets opens nothing for a customer of another one; a region that was given away or
-//! taken over is never changed by an older word of the control group.
-//! Not here: which cell has which bucket (`control::buckets`), finding the cell (`node`).
+//! Bucket ownership: which customers start conversations in this cell, and which customers and
+//! agents can migrate to another.
+//!
+//! Once a cell knows its buckets, it never opens a conversation for another cell's customer. A
+//! stale assignment from the control group never changes a region that was handed over or taken
+//! over. The control group assigns buckets to cells, and the `forward` crate routes requests to the
+//! right cell.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,46 +17,46 @@ use crate::control::buckets::{BUCKETS, Bucket};
 use crate::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 use crate::plan::Pool;
 
-/// Bytes of a set of buckets.
+/// The size of a `BucketSet`, in bytes.
 pub const SET_BYTES: usize = BUCKETS as usize / 8;
 
-/// A set of buckets of one region: a bit each, the lowest first.
+/// A bitmap of the buckets of one region, lowest bucket first.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BucketSet([u8; SET_BYTES]);
 
 impl BucketSet {
-    /// Every bucket.
+    /// The set of all buckets.
     pub const ALL: Self = Self([u8::MAX; SET_BYTES]);
 
-    /// The set with these bits.
+    /// Creates a set from its bitmap.
     pub fn from_bytes(bytes: [u8; SET_BYTES]) -> Self {
         Self(bytes)
     }
 
-    /// Its bits.
+    /// Returns the bitmap.
     pub fn as_bytes(&self) -> &[u8; SET_BYTES] {
         &self.0
     }
 
-    /// Adds a bucket.
+    /// Adds a bucket to the set.
     pub fn add(&mut self, bucket: Bucket) {
         let (byte, bit) = place(bucket);
         self.0[byte] |= bit;
     }
 
-    /// Whether a bucket is in it.
+    /// Returns true if the set contains `bucket`.
     pub fn holds(&self, bucket: Bucket) -> bool {
         let (byte, bit) = place(bucket);
         self.0[byte] & bit != 0
     }
 
-    /// Whether nothing is in it.
+    /// Returns true if the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|byte| *byte == 0)
     }
 }
 
-/// The byte and the bit of a bucket; its number is below `BUCKETS`.
+/// Returns the byte index and bit mask of a bucket. Bucket numbers are always below `BUCKETS`.
 fn place(bucket: Bucket) -> (usize, u8) {
     let number = bucket.number();
     (usize::from(number / 8), 1 << (number % 8))
@@ -73,36 +75,37 @@ impl fmt::Debug for BucketSet {
     }
 }
 
-/// The buckets that a cell holds.
+/// The customer buckets that a cell owns.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HeldBuckets {
-    /// Per region those that it holds.
+    /// The owned buckets of each region.
     pub regions: BTreeMap<SiteId, BucketSet>,
-    /// Whether it holds every bucket of the regions that are not named here.
+    /// Whether the cell owns all buckets of the regions that are not listed in `regions`.
     pub others: bool,
 }
 
 impl HeldBuckets {
-    /// Whether a customer's conversations are born here.
+    /// Returns true if the cell owns this bucket of `region`, so that its customers start
+    /// conversations here.
     pub fn holds(&self, region: &SiteId, bucket: Bucket) -> bool {
         self.regions
             .get(region)
             .map_or(self.others, |set| set.holds(bucket))
     }
 
-    /// Whether any customer of a region begins here.
+    /// Returns true if the cell owns any bucket of `region`.
     pub fn holds_any(&self, region: &SiteId) -> bool {
         let set = self.regions.get(region);
         set.map_or(self.others, |set| !set.is_empty())
     }
 
-    /// Whether it knows of every region that `more` names.
+    /// Returns true if this already has an assignment for every region that `more` covers.
     pub fn knows(&self, more: &Self) -> bool {
         let mut named = more.regions.keys();
         named.all(|region| self.regions.contains_key(region)) && (self.others || !more.others)
     }
 
-    /// Adds the regions of `more` that it does not know of.
+    /// Adds the regions of `more` that have no assignment yet.
     pub(crate) fn add(&mut self, more: &Self) {
         for (region, set) in &more.regions {
             self.regions
@@ -114,13 +117,15 @@ impl HeldBuckets {
 }
 
 impl State {
-    /// The cell that had a customer before and may have something open; none where something is open here.
+    /// Returns the customer's previous cell if it may have an open conversation for them. Returns
+    /// `None` if one is open here.
     pub fn busy_in(&self, account: &AccountId, customer: &CustomerKey) -> Option<CellId> {
         let record = self.customer(account, customer)?;
         record.busy_in.filter(|_| record.open.is_none())
     }
 
-    /// Whether new conversations of a customer begin in this cell, as far as it knows its own buckets.
+    /// Returns true if a customer's new conversations start in this cell, or if the cell does not
+    /// know its buckets yet.
     pub fn begins_here(&self, account: &AccountId, customer: &CustomerKey) -> bool {
         let (Some(held), Some(plan)) = (self.meta.buckets.as_deref(), self.plan()) else {
             return true;
@@ -130,8 +135,11 @@ impl State {
         known.is_none_or(|known| held.holds(&known.site, bucket))
     }
 
-    /// Those among agents with their seats who are free to go and have not gone. Outsourcers whom one contract binds go together: two
-    /// cells would allow each what the contract allows.
+    /// Filters agents and their placements to those who can move to another cell and have not moved
+    /// yet.
+    ///
+    /// Outsourced agents under one contract move together. Otherwise two cells would each allow the
+    /// full contract limit.
     pub fn may_go(&self, agents: &[(AgentId, LogIndex)]) -> Vec<(AgentId, LogIndex)> {
         let at_work = self.contracts_at_work();
         let free = |(name, seat): &&(AgentId, LogIndex)| {
@@ -146,20 +154,21 @@ impl State {
         agents.iter().filter(free).cloned().collect()
     }
 
-    /// How many parts the customers stand in.
+    /// Returns the number of shards of customer records.
     pub fn customer_parts(&self) -> usize {
         self.customers.shard_count()
     }
 
-    /// Customers of a region, in one part, who have something open or an answer that may be asked for again, here or in the cell that
-    /// had them before.
+    /// Returns the customers of a region, in one shard, who have an open conversation or an
+    /// idempotency record here or in their previous cell.
     pub fn busy_customers(&self, part: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
         self.customers_who(part, region, |record| {
             record.open.is_some() || !record.requests.is_empty() || record.busy_in.is_some()
         })
     }
 
-    /// Those of them who have something open here. That is in one cell alone, whichever have had them.
+    /// Returns the customers of a region, in one shard, who have an open conversation here. A
+    /// customer has an open conversation in at most one cell, even after migrating.
     pub fn open_customers(&self, part: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
         self.customers_who(part, region, |record| record.open.is_some())
     }

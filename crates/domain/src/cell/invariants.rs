@@ -1,9 +1,11 @@
-//! What holds in every state of a cell, and between a state and the next: one file each.
-//! Promise: checked against the stored records alone, by other ways than those that keep it.
-//! Not here: repairing anything.
+//! Invariants of a cell's state and of its state transitions, one per file.
 //!
-//! A rule is an `Invariant`: it is asked after each entry for what that touched, and now and then for a whole state.
-//! What several of them need of earlier states stands in `known`, what one alone needs in its own file.
+//! The checks use only the stored records and are implemented independently of the code that
+//! maintains the invariants. They report violations and never repair them.
+//!
+//! Each rule implements `Invariant`. It is checked incrementally after each entry, and occasionally
+//! against the full state. History that several rules need is kept in `shadow`. History that only
+//! one rule needs is kept in that rule's file.
 
 mod alike;
 mod frame;
@@ -69,8 +71,8 @@ pub use frame::{About, Violation};
 pub use rules::Rule;
 pub use watch::Watch;
 
-/// Every rule, following a cell from a state on where there is one, in the order in which they are asked: the first
-/// that does not hold is named.
+/// Returns all invariants in the order in which they are checked. Only the first violation is
+/// reported. Stateful invariants are initialized from `from`, if given.
 fn all(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(TimeNeverRunsBack),
@@ -98,19 +100,19 @@ fn all(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// Checks everything that holds in one state.
+/// Checks all invariants of a single state.
 ///
 /// # Errors
-/// Names the first thing that does not hold.
+/// Returns the first violation.
 pub fn check_invariants(state: &State) -> Result<(), Violation> {
     let whole = Whole::of(state);
     all(None).iter().try_for_each(|rule| rule.whole(&whole))
 }
 
-/// Checks what holds between a state and a later one.
+/// Checks all invariants that relate a state to a later one.
 ///
 /// # Errors
-/// Names the first thing that does not hold.
+/// Returns the first violation.
 pub fn check_step(before: &State, after: &State) -> Result<(), Violation> {
     let (from, to) = (Whole::of(before), Whole::of(after));
     all(None).iter().try_for_each(|rule| rule.step(&from, &to))

@@ -1,11 +1,12 @@
-//! The items of a transcript, packed: what takes most of the room in every open conversation.
-//! Promise: items come back as they were put in, each from its place at once; copies of a record share
-//! them; equal transcripts are equal however they were made.
-//! Not here: what an item is (`transcript`), the form of one (`pack`).
+//! Compact in-memory storage for transcript items, which use most of an open conversation's memory.
 //!
-//! An item of its own takes 290 bytes for a message of 100, in two or three allocations. Packed into
-//! one it takes 180, and texts that repeat are kept once for the transcript. The price is a copy of each
-//! message when it is stored and when it is read.
+//! An unpacked 100-byte message takes 290 bytes in two or three allocations. Packed, it takes 180
+//! bytes in one, and repeated strings are stored once per transcript. The cost is one copy of each
+//! message when it is stored and each time it is read.
+//!
+//! Items unpack to exactly what was stored, with constant-time access by index. Clones of a record
+//! share the items, and equal transcripts compare equal however they were built. See `transcript`
+//! for the item types and `pack` for the encoding.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,36 +21,36 @@ mod pack;
 
 use pack::Common;
 
-/// The list of items grows by four up to so many: most transcripts are short, and doubling would leave
-/// half of each empty.
+/// The item list grows by four at a time up to this length. Most transcripts are short, so doubling
+/// would waste half of each allocation.
 const FEW: usize = 16;
 
-/// The items of one transcript, in order. What it is asked for is unpacked anew each time.
+/// The items of one transcript, in order. An item is unpacked on every access.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Items {
     packed: Vec<Arc<[u8]>>,
     common: Common,
-    /// Which messages the items are.
+    /// An index of the messages by ID.
     known: KnownMessages,
 }
 
 impl Items {
-    /// How many there are.
+    /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.packed.len()
     }
 
-    /// Whether there are none.
+    /// Returns true if there are no items.
     pub fn is_empty(&self) -> bool {
         self.packed.is_empty()
     }
 
-    /// The items in order.
+    /// Returns the items in order.
     pub fn iter(&self) -> Iter<'_> {
         self.after(0)
     }
 
-    /// The items behind the first `count`, in order.
+    /// Returns the items after the first `count`, in order.
     pub fn after(&self, count: usize) -> Iter<'_> {
         Iter {
             packed: self.packed.get(count..).unwrap_or_default().iter(),
@@ -57,39 +58,40 @@ impl Items {
         }
     }
 
-    /// The first item.
+    /// Returns the first item.
     pub fn first(&self) -> Option<Item> {
         self.get(0)
     }
 
-    /// The last item.
+    /// Returns the last item.
     pub fn last(&self) -> Option<Item> {
         self.iter().next_back()
     }
 
-    /// The item at a place, counted from 0.
+    /// Returns the item at a zero-based index.
     pub fn get(&self, place: usize) -> Option<Item> {
         pack::unpack(self.packed.get(place)?, &self.common)
     }
 
-    /// The messages with this id, whoever wrote them.
+    /// Returns the messages with this ID, from any author.
     pub(crate) fn messages_with(&self, id: &RequestId) -> impl Iterator<Item = Item> {
         let items = self.known.places(id.tag()).filter_map(|at| self.get(at));
         items.filter(|item| item.message().is_some_and(|message| message.id == *id))
     }
 
-    /// The tags of the items' ids in order: [`RequestId::tag`], 0 for what is no message.
+    /// Returns the [`RequestId::tag`] of each item in order, with 0 for items that are not
+    /// messages.
     pub(crate) fn tags(&self) -> &[u32] {
         self.known.tags()
     }
 
-    /// Whether these items begin as those do.
+    /// Returns true if `prefix` is a prefix of these items.
     pub(crate) fn begin_with(&self, those: &Self) -> bool {
         those.is_empty()
             || self.packed.starts_with(&those.packed) && self.common.begin_with(&those.common)
     }
 
-    /// Adds an item at the end.
+    /// Appends an item.
     pub fn push(&mut self, item: &Item) {
         if self.is_empty() {
             self.common = Common::of_first(item);
@@ -102,14 +104,15 @@ impl Items {
         self.known.push(tag);
     }
 
-    /// Gives back what was reserved for more items.
+    /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.packed.shrink_to_fit();
         self.common.shrink();
         self.known.shrink();
     }
 
-    /// Lets every text be kept where it is kept already, if `known` has an equal one.
+    /// Deduplicates strings: replaces each with the equal shared string that `known` returns, if
+    /// any.
     pub(crate) fn share(&mut self, known: impl FnMut(&Arc<str>) -> Option<Arc<str>>) {
         self.common.share(known);
     }
@@ -124,7 +127,7 @@ impl FromIterator<Item> for Items {
     }
 }
 
-/// Shows the items, whose own form hides every text that somebody wrote.
+/// Formats the unpacked items, whose `Debug` output omits all user-written text.
 impl fmt::Debug for Items {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
@@ -140,8 +143,8 @@ impl<'i> IntoIterator for &'i Items {
     }
 }
 
-/// Items in order, unpacked one by one; what is skipped is not unpacked. Bytes that are no item would
-/// end it: nothing but `pack` makes them.
+/// An iterator that unpacks items one at a time, without unpacking skipped items. Invalid bytes
+/// would end the iteration, but cannot occur because only `pack` writes them.
 #[derive(Clone)]
 pub struct Iter<'i> {
     packed: std::slice::Iter<'i, Arc<[u8]>>,

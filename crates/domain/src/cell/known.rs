@@ -1,44 +1,48 @@
-//! Which messages a conversation knows, by their ids: how a copy is recognised.
-//! Promise: an id is found, or found missing, in a time that does not grow with the transcript.
-//! Not here: comparing the ids themselves (`conversation`).
+//! An index of a conversation's messages by ID, used to detect duplicates.
+//!
+//! Lookup time does not grow with the transcript. The index stores only a short tag per ID, so the
+//! caller compares the full IDs.
 
-/// Up to so many items their tags are looked through one by one: two cache lines.
+/// Up to this many items, tags are scanned linearly. They fit in two cache lines.
 const SCANNED_MAX: usize = 32;
 
-/// Up to so many items the room for tags grows by four.
+/// The tag list grows by four at a time up to this length.
 const FEW: usize = 16;
 
-/// The tags of a transcript's items (`RequestId::tag`, 0 for what is no message) and where they are.
-/// Derived from the items, never stored.
+/// Maps message tags (`RequestId::tag`) to transcript positions. Items that are not messages have
+/// tag 0. Derived from the items and never stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KnownMessages {
     tags: Vec<u32>,
-    /// A hash table over `tags`: a place plus 1, 0 for an empty slot. At most half full; a power of
-    /// two long, or empty while the tags are few. A conversation has far fewer than 65,535 items.
+    /// An open-addressing hash table over `tags`. Each slot holds a position plus 1, or 0 if it is
+    /// empty.
+    ///
+    /// The table is at most half full, and its length is a power of two, or zero while there are
+    /// few tags. `u16` is enough because a conversation has far fewer than 65,535 items.
     slots: Box<[u16]>,
 }
 
 impl KnownMessages {
-    /// How many items it has seen.
+    /// Returns the number of indexed items.
     pub fn len(&self) -> usize {
         self.tags.len()
     }
 
-    /// Whether it has seen none.
+    /// Returns true if no items are indexed.
     pub fn is_empty(&self) -> bool {
         self.tags.is_empty()
     }
 
-    /// The tags in order of the items.
+    /// Returns the tags in transcript order.
     pub fn tags(&self) -> &[u32] {
         &self.tags
     }
 
-    /// Adds the tag of the next item.
+    /// Appends the tag of the next item.
     pub(crate) fn push(&mut self, tag: u32) {
         let place = self.tags.len();
         if place == self.tags.capacity() && place < FEW {
-            // Most transcripts are short: doubling would leave half of each empty.
+            // Most transcripts are short, so doubling would waste half of each allocation.
             self.tags.reserve_exact(4);
         }
         self.tags.push(tag);
@@ -52,7 +56,7 @@ impl KnownMessages {
         }
     }
 
-    /// The places of the items with this tag, in order or not.
+    /// Returns the positions of the items with this tag, in no particular order.
     pub(crate) fn places(&self, tag: u32) -> impl Iterator<Item = usize> + '_ {
         let scanned = if self.slots.is_empty() {
             &self.tags[..]
@@ -64,7 +68,7 @@ impl KnownMessages {
         scanned.chain(self.probed(tag))
     }
 
-    /// Gives back what was reserved for more items.
+    /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.tags.shrink_to_fit();
     }
@@ -86,7 +90,8 @@ impl KnownMessages {
         }
     }
 
-    /// Enters a tag into the table, which has room; what is no message is never looked for.
+    /// Inserts a tag into the table, which must have a free slot. Tag 0 is skipped, because only
+    /// messages are looked up.
     fn enter(&mut self, tag: u32, place: usize) {
         let Ok(slot) = u16::try_from(place + 1) else {
             return;
@@ -103,9 +108,10 @@ impl KnownMessages {
     }
 }
 
-/// Where a tag's search begins: ids are random, but nobody promises that their tails are.
+/// Returns the first slot to probe for a tag. The tag is hashed, because IDs are not guaranteed to
+/// end in random bits.
 fn home(tag: u32) -> usize {
-    // Knuth's multiplier spreads neighbours; its high bits are the mixed ones.
+    // Knuth's multiplicative hash spreads adjacent values. Its high bits are the well-mixed ones.
     (tag.wrapping_mul(2_654_435_769) >> 16) as usize
 }
 
@@ -134,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn every_tag_is_found_at_each_of_its_places_however_many_there_are() {
+    fn lookup_returns_every_position_of_a_tag() {
         let mut known = KnownMessages::default();
-        // Many equal tags, neighbours, and items that are no messages.
+        // Includes many duplicate tags, adjacent tags and items that are not messages.
         let tags: Vec<u32> = (0..2_100).map(|n: u32| (n % 700) & !1).collect();
         for (count, tag) in tags.iter().enumerate() {
             known.push(*tag);
@@ -153,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_built_at_once_finds_what_was_built_step_by_step() {
+    fn index_built_from_iterator_finds_every_tag() {
         for count in [0, 1, 31, 32, 33, 64, 500] {
             let tags: Vec<u32> = (1..=count).map(|n| n * 7).collect();
             let at_once: KnownMessages = tags.iter().copied().collect();

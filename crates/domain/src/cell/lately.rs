@@ -1,25 +1,27 @@
-//! What an outsourcer has handled within the last hour, where the contract counts that.
-//! Promise: bounded; what is an hour old is forgotten by the agent's deadline.
-//! Not here: how much a contract allows (`contracts`).
+//! Tracks the conversations that an outsourced agent handled in the last hour, for contracts with
+//! an hourly limit.
+//!
+//! The history is bounded, and the agent's deadline removes entries after an hour. See `contracts`
+//! for the limits.
 
 use super::agent::Agent;
 use crate::ids::CellTime;
 
 const MINUTE_MS: u64 = 60_000;
-/// Minutes that are kept of each agent: an hour, and the one that has begun.
+/// Number of minutes of history kept per agent: one hour plus the current minute.
 pub const MINUTES_MAX: usize = 61;
 
-/// Conversations that an agent has handled within one minute of cell time.
+/// The number of conversations that an agent handled in one minute of cell time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HandledMinute {
-    /// Which minute, from 0.
+    /// The zero-based minute of cell time.
     pub minute: u64,
-    /// How many.
+    /// The number of conversations handled.
     pub count: u32,
 }
 
 impl HandledMinute {
-    /// From then on the last of them is an hour ago.
+    /// Returns the time at which the whole minute is more than an hour old.
     pub(crate) fn over_at(self) -> CellTime {
         let minute = self.minute.saturating_add(MINUTES_MAX as u64);
         CellTime(minute.saturating_mul(MINUTE_MS))
@@ -27,13 +29,13 @@ impl HandledMinute {
 }
 
 impl Agent {
-    /// Conversations that count for the present hour.
+    /// Returns the number of conversations that count toward the hourly limit.
     pub fn handled_lately(&self) -> u32 {
         let counts = self.lately.iter().map(|part| part.count);
         counts.fold(0, u32::saturating_add)
     }
 
-    /// One more counts from now on.
+    /// Counts one more handled conversation at time `now`.
     pub(crate) fn count_lately(&mut self, now: CellTime) {
         self.forget_lately(now);
         let minute = now.0 / MINUTE_MS;
@@ -43,7 +45,7 @@ impl Agent {
         }
     }
 
-    /// What is an hour ago counts no longer.
+    /// Removes the entries that are more than an hour old.
     pub(crate) fn forget_lately(&mut self, now: CellTime) {
         self.lately.retain(|part| part.over_at() > now);
     }

@@ -1,7 +1,8 @@
-//! Conversations that have left the state: what a copy of one in an archive answers.
-//! Promise: a command that names one is answered as it would be if the record were still here; nothing
-//! is changed.
-//! Not here: finding the copy (`store`), when a record leaves (`archive`).
+//! Answers commands and queries about archived conversations, using a copy read from an archive.
+//!
+//! A command gets the same reply as if the conversation were still in the state, and nothing is
+//! modified. The `storage` crate finds the copy. See `archive` for when a conversation is removed
+//! from the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,11 +20,11 @@ use super::transcript::{Author, ItemKind};
 use crate::ids::{AgentId, CellTime};
 
 impl State {
-    /// Judges a command by the copy of a conversation that has left: the first answer to a copy of what
-    /// was asked before, a refusal for anything else.
+    /// Evaluates a command against an archived conversation. A retry gets its original reply, and
+    /// any other command is refused.
     ///
     /// # Errors
-    /// The refusal that the record itself would give.
+    /// Returns the refusal that the conversation would have produced while in the state.
     pub fn answer_for_left(&self, left: &Arc<Conversation>, command: &Command) -> Reply {
         let mut alone = Self::new(self.meta.cell);
         alone.meta = self.meta.clone();
@@ -50,14 +51,17 @@ impl State {
     }
 }
 
-/// A customer's last conversations that are looked at: by rows of the intake table, and for the first copy of a repeated `open`,
-/// which comes ten minutes late at the earliest, and seldom after so many conversations.
+/// Number of a customer's most recent conversations that are examined by intake rules and when
+/// deduplicating a retried `Open`.
+///
+/// A retry reaches the archive after ten minutes at the earliest, and rarely after this many other
+/// conversations.
 pub const EARLIER_MAX: usize = 8;
 
-/// The first answer to an `open` whose message the copy of a conversation that has left holds.
+/// Returns the original reply to an `Open` if the archived conversation contains its message.
 ///
 /// # Errors
-/// When the same id came with another text.
+/// Returns a refusal if the request ID was used with a different message.
 pub fn opened_before(left: &Conversation, open: &Open) -> Result<Option<Done>, Refusal> {
     let Some(body) = &open.body else {
         return Ok(None);
@@ -75,7 +79,7 @@ pub fn opened_before(left: &Conversation, open: &Open) -> Result<Option<Done>, R
 }
 
 impl Conversation {
-    /// The agents who took part: who owned it, wrote or remarked.
+    /// Returns the agents who owned the conversation, sent a message or added a note.
     pub fn took_part(&self) -> BTreeSet<AgentId> {
         let mut found = BTreeSet::new();
         for item in &self.items {
@@ -96,7 +100,8 @@ impl Conversation {
         found
     }
 
-    /// How long each agent worked on it, milliseconds; what no item tells of, as after-contact work, is the last one's.
+    /// Returns each agent's handle time in milliseconds. Time that the transcript does not account
+    /// for, such as wrap-up, is attributed to the last agent.
     pub fn work_by_agent(&self) -> BTreeMap<AgentId, u64> {
         let mut work = BTreeMap::new();
         let (mut agent, mut since) = (None, None);
@@ -132,14 +137,16 @@ impl Conversation {
         work
     }
 
-    /// The leader's wall clock at its last item, Unix milliseconds: for an ended one, about its end.
+    /// Returns the leader's wall clock at the last transcript item, in Unix milliseconds. For an
+    /// ended conversation, this approximates its end time.
     pub fn last_wall_ms(&self) -> u64 {
         let last = self.items.last().map(|item| item.wall_ms);
         last.unwrap_or(self.created_wall_ms)
             .max(self.created_wall_ms)
     }
 
-    /// When it came to the queue that it was in last, and how many milliseconds later an agent took it there, if one did.
+    /// Returns when the conversation entered its last queue and, if an agent accepted it there, how
+    /// many milliseconds it waited.
     pub fn last_line(&self) -> (CellTime, Option<u64>) {
         let (mut came, mut waited_ms) = (self.aged_from, None);
         for item in &self.items {

@@ -1,7 +1,8 @@
-//! Matching: which conversation is offered next, and to whom.
-//! Promise: strict urgency, then age with boost, then log index; after it no free eligible agent
-//! stands beside offerable work.
-//! Not here: what an offer changes (`draft`, `evolve`).
+//! Matching: chooses the next conversation to offer and the agent to offer it to.
+//!
+//! Conversations are served by strict priority, then by boosted age, then by log index. When
+//! matching finishes, no available agent is eligible for a conversation that could be offered. See
+//! `event_batch` and `evolve` for the effects of an offer.
 
 use std::cell::Cell as Noted;
 use std::cmp::Reverse;
@@ -22,10 +23,10 @@ use super::receipts::{CONSIDERED_MAX, EXCLUSIONS_MAX, Exclusion, Found, Order, O
 use super::state::State;
 use crate::ids::{AgentId, LogIndex, OfferId, QueueId, Session};
 
-/// Matches that end one entry at most; more are left to `MatchMore`.
+/// Maximum number of matches made at the end of one log entry. `MatchMore` continues with the rest.
 pub const MATCHES_MAX: usize = 64;
 
-/// An agent who is to be asked.
+/// An agent who is to receive an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) agent: AgentId,
@@ -33,38 +34,39 @@ pub(crate) struct Asked {
     pub(crate) units: u32,
 }
 
-/// An agent for a conversation, or several who are asked at once.
+/// The agent, or agents for simultaneous offers, matched to a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Match {
     pub(crate) asked: Asked,
-    /// Agents of this cell who are asked at the same time.
+    /// Additional local agents who receive a simultaneous offer.
     pub(crate) beside: Vec<Asked>,
     pub(crate) found: Found,
     pub(crate) others: Others,
     pub(crate) ordered: Option<Box<Order>>,
-    /// The claim through which an agent of another cell was found.
+    /// The remote agent request that found the agent, if the agent is remote.
     pub(crate) claim: Option<OfferId>,
-    /// Why that cell was asked.
+    /// Why the remote agent's cell was selected.
     pub(crate) choice: Option<Arc<Choice>>,
 }
 
-/// What one search found.
+/// The result of one search for a match.
 #[derive(Debug, Default)]
 pub(crate) struct Search {
-    /// The conversation that is next, with its agent.
+    /// The next conversation to offer, with its agent.
     pub(crate) hit: Option<(LogIndex, Match)>,
-    /// Or the claim of another cell that is next, with the slot that it gets.
+    /// The next queued request of another cell to serve, with its reservation. Never set together
+    /// with `hit`.
     pub(crate) slot: Option<(OfferId, Box<Slot>)>,
-    /// Classes in which nothing can be matched until something changes.
+    /// The routing classes that have no match until something changes.
     pub(crate) closed: Vec<ClassId>,
-    /// How many lines of a class may still have a match.
+    /// For each routing class, the number of its waiting lists that may still have a match.
     left: BTreeMap<ClassId, usize>,
-    /// Agents in whose own line nothing can be matched until something changes.
+    /// The agents whose personal queue has no match until something changes.
     pub(crate) closed_lines: Vec<AgentId>,
 }
 
 impl Search {
-    /// One line of a class has no match.
+    /// Records that one waiting list of a routing class has no match.
     fn exhausted(&mut self, class: ClassId) {
         let left = self.left.entry(class).or_default();
         *left = left.saturating_sub(1);
@@ -74,17 +76,20 @@ impl Search {
     }
 }
 
-/// The conversation under consideration, noted so that a defect finds its subject.
+/// Holds the conversation that is being matched, so that the right one is quarantined after a
+/// panic.
 pub(crate) type Note = Noted<Option<LogIndex>>;
 
 impl State {
-    /// Whether a search is worth while.
+    /// Returns true if any routing class or personal queue may have a match.
     pub(crate) fn may_match(&self) -> bool {
         !self.derived.classes.open().is_empty() || !self.derived.own_lines_open.is_empty()
     }
 
-    /// The next conversation to be offered, over all lines. Candidates are looked at in the order of
-    /// their places, whatever line they stand in, so that a defect has the same subject on every replica.
+    /// Finds the next conversation to offer across all queues.
+    ///
+    /// Candidates are examined in global service order, whichever list they are in, so that a
+    /// defect affects the same conversation on every replica.
     pub(crate) fn match_next(&self, note: &Note) -> Search {
         let mut search = Search::default();
         let mut lines = self.open_lines(&mut search);
@@ -122,8 +127,11 @@ impl State {
         search
     }
 
-    /// Lines in which something may be matched; classes without a free agent are closed at once. Each queue's work is a line
-    /// of its own: a free agent may have the time for one and not for another.
+    /// Returns a cursor for each waiting list that may have a match. Classes without an available
+    /// agent are marked as having no match immediately.
+    ///
+    /// Each queue has its own list, because an agent may have enough shift time left for one queue
+    /// but not for another.
     fn open_lines(&self, search: &mut Search) -> Vec<OpenLine<'_>> {
         let mut lines = Vec::new();
         let classes = &self.derived.classes;
@@ -155,15 +163,16 @@ impl State {
         lines
     }
 
-    /// The free agent who gets what waits in a line of this cell for another one.
+    /// Builds a reservation for another cell's queued request, if an agent is available for it.
     fn slot_for(&self, offer: OfferId, line: Source<'_>) -> Option<Slot> {
         let of_cell = self.across.slots.get(&offer.cell)?;
         let place = of_cell.in_line.get(&offer.n)?;
         let place = Some(place).filter(|place| place.is_heard(self.meta.now, IN_LINE_HEARD_MS))?;
         let (chosen, others) = match line {
             Source::Class(id, class) => {
-                // As of when it was asked for last: what time alone changes would be found sooner by a replica that has just
-                // loaded its state, and looks at every line again.
+                // Use the wait as of the last refresh. If time alone could create a match, a
+                // replica that just loaded a snapshot and rescans every list would find it earlier
+                // than the others.
                 let worth = Worth::InLine(place.key.waited_ms(place.heard_at));
                 let wanted = (&place.queue, &place.passed_over[..]);
                 let chosen = self.cheapest(class, wanted, worth)?;
@@ -187,7 +196,7 @@ impl State {
         })
     }
 
-    /// The free agent of a class who gets a conversation.
+    /// Selects the available agent of a routing class to offer a conversation to.
     fn pick(
         &self,
         id: ClassId,
@@ -223,8 +232,8 @@ impl State {
         Some((chosen.clone(), Found::ByStrategy(class.key.strategy)))
     }
 
-    /// Whether an agent who is free in a conversation's line sits where the customer may be served: until a long line stands by the
-    /// plan in force, it goes by an older one.
+    /// Returns true if an agent's site may serve a conversation. This must be rechecked while a
+    /// long queue is still classified under an older routing configuration.
     fn sits_within(&self, agent: &AgentId, conversation: &Conversation) -> bool {
         let is_known = conversation.classed_by == self.meta.plan;
         is_known
@@ -234,14 +243,15 @@ impl State {
             })
     }
 
-    /// Whether an agent is free for work of a class, and has the time for that of a queue.
+    /// Returns true if an agent is available in a routing class and has enough shift time left for
+    /// `queue`.
     pub(crate) fn is_free_in(&self, id: ClassId, agent: &AgentId, queue: &QueueId) -> bool {
         let (index, classes) = (self.derived.agents.get(agent), &self.derived.classes);
         let free = index.and_then(|index| index.stands_in.get(&id)?.as_ref());
         free.is_some_and(|free| classes.may_have_more(free)) && !classes.is_late(agent, queue)
     }
 
-    /// Whether an agent may take a conversation of the own line.
+    /// Returns true if an agent can take a conversation from their personal queue.
     fn fits_own_line(&self, name: &AgentId, index: LogIndex) -> bool {
         let (Some(found), Some(agent), Some(conversation)) = (
             self.derived.agents.get(name),
@@ -260,7 +270,7 @@ impl State {
             && can_take(self, agent, &found.load, &conversation.channel).is_ok()
     }
 
-    /// The match with everything that its receipt tells.
+    /// Builds the match for a chosen agent, including the data for its routing decision.
     pub(crate) fn explain(&self, index: LogIndex, chosen: AgentId, found: Found) -> Option<Match> {
         let conversation = self.conversations.get(&index)?;
         let agent = self.agents.get(&chosen)?;
@@ -272,11 +282,11 @@ impl State {
             .unwrap_or_default();
         let plan = self.channel(&conversation.channel);
         let others = self.others(conversation, found);
-        // A wrong set of free agents must not take units that there are not; the step's defect sets
-        // the conversation aside.
+        // A corrupt index of available agents must not overbook an agent. The panic quarantines the
+        // conversation instead.
         assert!(
             found.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
-            "{chosen} stands among the free agents and can take nothing"
+            "agent {chosen} is indexed as available but cannot take the conversation"
         );
         let units = plan.cost * u32::from(!planted(Mutant::OfferWithoutUnits));
         let session = agent.session?;
@@ -295,8 +305,8 @@ impl State {
         })
     }
 
-    /// Who is asked at the same time as the first, where the queue asks several: free agents in their order whom no other
-    /// work that waits could have.
+    /// Returns the additional agents for a queue with simultaneous offers: available agents, in
+    /// offer order, who are not needed for other waiting conversations.
     fn at_once(
         &self,
         conversation: &Conversation,
@@ -313,7 +323,7 @@ impl State {
         let Some((id, class)) = id.and_then(|id| Some((id, self.derived.classes.get(id)?))) else {
             return Vec::new();
         };
-        // The conversation itself stands in its line, and has the first.
+        // The conversation is itself in the waiting list, which accounts for the first agent.
         let classes = &self.derived.classes;
         let spare = classes.count_free(class, &conversation.queue);
         let spare = spare.saturating_sub(class.line.len());
@@ -335,7 +345,8 @@ impl State {
         asked.take(more.min(spare)).collect()
     }
 
-    /// Whether work of another class waits that a free agent could have.
+    /// Returns true if an available agent could serve a waiting conversation of another routing
+    /// class.
     fn is_wanted(&self, agent: &AgentId, class: ClassId) -> bool {
         let index = self.derived.agents.get(agent);
         let stands = index.into_iter().flat_map(|index| &index.stands_in);
@@ -346,7 +357,8 @@ impl State {
         })
     }
 
-    /// Free agents, and the logged-in eligible ones who were not considered with why.
+    /// Returns the available agents for a conversation, and the signed-in, eligible agents who were
+    /// excluded with their reasons.
     fn others(&self, conversation: &Conversation, found: Found) -> Others {
         let held =
             matches!(&conversation.phase, Phase::Queued(waiting) if waiting.held != Held::No);
@@ -363,7 +375,8 @@ impl State {
         self.others_in(class, &conversation.queue, &passed)
     }
 
-    /// Free agents of a class for work of a queue, and those in it who were not considered with why.
+    /// Returns the available agents of a routing class for `queue`, and the excluded agents with
+    /// their reasons.
     pub(crate) fn others_in(
         &self,
         (id, class): (ClassId, &Class),
@@ -418,27 +431,28 @@ impl State {
     }
 }
 
-/// Whether an agent who declined it is not asked again yet.
+/// Returns true if an agent declined a conversation and is still skipped for it.
 pub(super) fn is_passed(conversation: &Conversation, agent: &AgentId) -> bool {
     let mut passed = conversation.passed_over.iter();
     passed.any(|passed| passed.agent == *agent)
 }
 
-/// Where a line belongs.
+/// The routing class or agent that a waiting list belongs to.
 #[derive(Clone, Copy)]
 enum Source<'a> {
     Class(ClassId, &'a Class),
     OwnLine(&'a AgentId),
 }
 
-/// A line that is being searched from its head.
+/// A cursor over a waiting list, starting at its head.
 struct OpenLine<'a> {
     source: Source<'a>,
     keys: btree_set::Iter<'a, LineKey>,
 }
 
 impl OpenLine<'_> {
-    /// Brings the next candidate of this line forward; at its end nothing can be matched in it.
+    /// Pushes the list's next candidate onto the heap. At the end of the list, records that it has
+    /// no match.
     fn step(
         &mut self,
         at: usize,

@@ -1,6 +1,8 @@
-//! The small numbers of a cell: its time, its leaders, its counters, the plan in force.
-//! Promise: cell time never runs back; a renewed deadline is computed here and nowhere else.
-//! Not here: who proposes what (`conversation`).
+//! Cell-wide metadata: cell time, leader history, counters and the active routing configuration
+//! version.
+//!
+//! Cell time never moves backward. All deadline extensions after a leader change are computed in
+//! this module. The `actors` crate decides which commands the leader proposes.
 
 use std::collections::BTreeMap;
 
@@ -11,82 +13,90 @@ use super::version::FIRST_VERSION;
 use crate::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, PlanVersion};
 use crate::plan::Residency;
 
-/// Leaders that start less than this apart make a series, in milliseconds.
+/// Leader changes less than this many milliseconds apart form a series.
 pub const SERIES_GAP_MS: u64 = 60_000;
-/// From this start of a series on, only the time without a leader is added.
+/// From this leader change in a series onward, timers are extended only by the time without a
+/// leader instead of being restarted.
 pub const SERIES_UNSTABLE: u32 = 3;
-/// Additions that a series keeps apart; more are merged into the oldest.
+/// Maximum number of timer extensions stored for a series. Additional ones are merged into the
+/// oldest.
 pub const EXTENSIONS_MAX: usize = 32;
-/// Most that the wall clock may move cell time after a restart of all voters, in milliseconds.
+/// Maximum time in milliseconds by which cell time may advance to follow the wall clock after all
+/// voters restart.
 pub const RESTART_MS_MAX: u64 = 86_400_000;
 
-/// What does not belong to one conversation, agent or queue.
+/// The state of a cell that does not belong to any one conversation, agent or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Meta {
-    /// The cell.
+    /// The ID of the cell.
     pub cell: CellId,
-    /// The last entry applied.
+    /// The index of the last applied log entry.
     pub applied: LogIndex,
-    /// The machine version in force; only grows.
+    /// The active machine version, which only increases.
     pub version: MachineVersion,
-    /// The buckets whose customers' conversations are born here; `None` while nobody has said so: all.
+    /// The customer buckets that the cell owns. `None` means that none have been assigned yet, and
+    /// the cell accepts all customers.
     pub buckets: Option<Box<HeldBuckets>>,
-    /// Cell time.
+    /// The current cell time.
     pub now: CellTime,
-    /// The wall clock of the last entry that carried one, Unix milliseconds.
+    /// The wall clock of the last entry that had one, in Unix milliseconds.
     pub wall_ms: u64,
-    /// Matches, lines to be moved or conversations of plans above the limit are left.
+    /// Whether batched work remains for `MatchMore`: matching, moving queued conversations or
+    /// repinning them.
     pub more_due: bool,
-    /// The last offer's number for agents of this cell.
+    /// The number of the last offer made to a local agent.
     pub offers: u64,
-    /// Conversations in the state, ended ones included.
+    /// The number of conversations in the state, including ended ones.
     pub conversations: u64,
-    /// Conversations in the state that have not ended for their customer.
+    /// The number of conversations in the state that have not ended for the customer.
     pub open: u64,
-    /// The plan in force, 0 for none.
+    /// The active routing configuration version, or 0 if there is none.
     pub plan: PlanVersion,
-    /// Plans that were dropped, with the one that is read instead: from snapshots alone, nothing adds
-    /// to it any more.
+    /// Maps dropped routing configuration versions to the version that replaces them. Only loaded
+    /// from snapshots; no new entries are added.
     pub aliases: BTreeMap<PlanVersion, PlanVersion>,
-    /// Where alone customers may be served of accounts that a plan lacks and who had something open when it came, by that plan.
+    /// For each routing configuration version, the residency restrictions of the accounts that it
+    /// removed while they still had open conversations.
     pub bounds: BTreeMap<PlanVersion, BTreeMap<AccountId, Residency>>,
-    /// Leaders.
+    /// The history of leader changes.
     pub leader: LeaderRecord,
-    /// What has left the state for the archives.
+    /// The record of which conversations have been archived.
     pub archive: ArchiveRecord,
-    /// The machine's chain `h`, all zeros before `version::CHAIN_SINCE` is in force. Whoever applies
-    /// entries for a replica or a proof moves it on; the machine itself never reads it.
+    /// The state machine's hash chain `h`, all zeros until `version::CHAIN_SINCE` is active. The
+    /// replica or verifier that applies entries advances it; the state machine never reads it.
     pub chain: Digest,
-    /// The last checkpoint, if there was one.
+    /// The latest checkpoint, if any.
     pub checkpoint: Option<Checkpoint>,
 }
 
-/// What is remembered of leaders' starts.
+/// The history of leader changes, used to extend timers after a failover.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeaderRecord {
-    /// Starts seen.
+    /// The total number of times that a leader has started.
     pub starts: u64,
-    /// The last start.
+    /// When the current leader started.
     pub started_at: CellTime,
-    /// Starts in the present series.
+    /// The number of leader changes in the current series.
     pub series: u32,
-    /// The last start that gave every lease and offer its full period again.
+    /// The time of the last leader change that restarted every lease and offer with its full
+    /// period.
     pub full_since: CellTime,
-    /// Later starts that only added the time without a leader.
+    /// The later leader changes, which extended timers only by the time without a leader.
     pub extensions: Vec<Extension>,
 }
 
-/// Time added by one start of an unstable series.
+/// A timer extension from one leader change in an unstable series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extension {
-    /// When.
+    /// When the leader started.
     pub at: CellTime,
-    /// Milliseconds without a leader.
+    /// The time without a leader, in milliseconds.
     pub ms: u64,
 }
 
 impl LeaderRecord {
-    /// When something that began at `since` and lasts `period_ms` is due, with what leaders' starts have given.
+    /// Returns when a timer that started at `since` and runs for `period_ms` is due, including
+    /// extensions from leader changes.
     pub fn renewed(&self, since: CellTime, period_ms: u64) -> CellTime {
         let base = since.max(self.full_since);
         let mut due = base.plus_ms(period_ms);
@@ -98,7 +108,8 @@ impl LeaderRecord {
         due
     }
 
-    /// How much of a period that began at `since` has passed: it is due when this has reached it.
+    /// Returns the elapsed milliseconds of a timer that started at `since`, excluding extensions
+    /// from leader changes. The timer is due when this reaches its period.
     pub fn elapsed_ms(&self, since: CellTime, now: CellTime) -> u64 {
         let base = since.max(self.full_since);
         let given = self.extensions.iter().filter(|given| given.at > base);
@@ -107,14 +118,14 @@ impl LeaderRecord {
         })
     }
 
-    /// Whether a leader has started since then.
+    /// Returns true if a leader has started at or after `then`.
     pub fn started_since(&self, then: CellTime) -> bool {
         self.starts > 0 && self.started_at >= then
     }
 }
 
 impl Meta {
-    /// The numbers of a cell that has applied nothing.
+    /// Creates the metadata of a cell that has applied no entries.
     pub fn new(cell: CellId) -> Self {
         Self {
             cell,

@@ -1,6 +1,12 @@
-//! The cell machine: conversations, lines, offers, agents and their capacity.
-//! Promise: one serial decision maker; `decide` only reads, `evolve` is total.
-//! Not here: proposing (`conversation`), storing (`wire`).
+//! The ACD state machine of a cell: conversations, queues, offers, agents and their capacity.
+//!
+//! `Cell::apply` processes committed log entries one at a time. For each `command`, `decide` reads
+//! the state and returns either events or a `refusal`. `evolve` then applies the events and cannot
+//! fail. Finally, `matching` offers waiting conversations to available agents, using the `indexes`
+//! derived from the stored `state`. `views` and `explain` provide read-only queries, and
+//! `snapshot_records` converts the state to and from a snapshot.
+//!
+//! The `actors` crate proposes commands, and the `codec` crate serializes them.
 
 pub mod command;
 pub mod event;

@@ -1,6 +1,7 @@
-//! The state as a list of plain values, for a snapshot, and back.
-//! Promise: a fixed order; freezing copies pointers only; what is derived is rebuilt at load.
-//! Not here: bytes (`wire`).
+//! Converts a cell's state to and from a sequence of snapshot records.
+//!
+//! Records have a deterministic order. Taking a snapshot copies only pointers, and indexes are
+//! rebuilt on load. The `codec` crate serializes the records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,57 +17,58 @@ use super::state::{CustomerAt, OFFER_SHARDS, OfferKey, State, offer_key};
 use crate::ids::{AgentId, CellId, LogIndex, PlanVersion, QueueId};
 use crate::plan::{FloorPlan, VersionedPlan};
 
-/// One value of a snapshot.
+/// One record of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
-    /// The cell's numbers; always first.
+    /// The cell metadata. Always the first record.
     Meta(Box<Meta>),
-    /// A plan that is in force or named, by version.
+    /// A routing configuration that is active or still referenced. Ordered by version.
     Plan(VersionedPlan),
-    /// A queue's record, by name.
+    /// A queue record. Ordered by queue ID.
     Queue(Arc<QueueRecord>),
-    /// An agent's record, by name.
+    /// An agent record. Ordered by agent ID.
     Agent(Arc<Agent>),
-    /// An ended offer, by shard and number.
+    /// An ended offer. Ordered by shard and number.
     EndedOffer(EndedOffer),
-    /// Claims on the agents of another cell, by that cell.
+    /// The remote agent requests to another cell. Ordered by that cell.
     Claims(CellId, ClaimsOn),
-    /// Slots that another cell holds, by that cell.
+    /// The reservations that another cell holds. Ordered by that cell.
     Slots(CellId, SlotsFor),
-    /// An agent of another cell beside a conversation, by conversation.
+    /// The remote agent of a conversation. Ordered by conversation.
     Guest(LogIndex, Guest),
-    /// A customer's entry, by shard and key.
+    /// A customer record. Ordered by shard and key.
     Customer(Arc<CustomerRecord>),
-    /// A conversation, by shard and id.
+    /// A conversation. Ordered by shard and ID.
     Conversation(Arc<Conversation>),
 }
 
-/// Why parts are not a state.
+/// The reason that snapshot records do not form a valid state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
-    /// The first part is not the cell's numbers.
-    #[error("the snapshot does not begin with the cell's numbers")]
+    /// The first record is not the cell metadata.
+    #[error("the snapshot does not start with the cell metadata")]
     NoMeta,
-    /// The cell's numbers came twice.
-    #[error("the snapshot holds the cell's numbers twice")]
+    /// The cell metadata appears more than once.
+    #[error("the snapshot contains the cell metadata twice")]
     SecondMeta,
-    /// A conversation of another cell.
-    #[error("the snapshot of cell {cell} holds a conversation of cell {found}")]
+    /// The snapshot contains a conversation of another cell.
+    #[error("the snapshot of cell {cell} contains a conversation of cell {found}")]
     ForeignConversation {
-        /// The snapshot's cell.
+        /// The cell that the snapshot belongs to.
         cell: CellId,
-        /// The conversation's.
+        /// The cell that the conversation belongs to.
         found: CellId,
     },
-    /// The plan in force is missing.
-    #[error("the snapshot lacks floor plan {version}, which is in force")]
+    /// The active routing configuration is missing.
+    #[error("the snapshot is missing the active routing configuration (version {version})")]
     PlanMissing {
-        /// Its version.
+        /// The version of the missing configuration.
         version: PlanVersion,
     },
 }
 
-/// A state that no longer changes; cheap to make, may be read by another thread.
+/// An immutable snapshot of a cell's state. It is cheap to create and can be read from another
+/// thread.
 #[derive(Debug, Clone)]
 pub struct FrozenCell {
     meta: Meta,
@@ -80,12 +82,12 @@ pub struct FrozenCell {
 }
 
 impl FrozenCell {
-    /// The cell's numbers.
+    /// Returns the cell metadata.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
 
-    /// All parts in order; each is cheap to take.
+    /// Returns all records in snapshot order. Each is cheap to produce.
     pub fn parts(&self) -> impl Iterator<Item = Part> {
         let meta = std::iter::once(Part::Meta(Box::new(self.meta.clone())));
         let plans = self.plans.iter().map(|(version, plan)| {
@@ -127,7 +129,7 @@ impl FrozenCell {
 }
 
 impl State {
-    /// A copy that no longer changes: pointers only.
+    /// Returns an immutable snapshot of the state. Only pointers are copied.
     pub fn freeze(&self) -> FrozenCell {
         FrozenCell {
             meta: self.meta.clone(),
@@ -141,10 +143,10 @@ impl State {
         }
     }
 
-    /// The state that these parts make; what is derived is rebuilt.
+    /// Restores a state from snapshot records and rebuilds its indexes.
     ///
     /// # Errors
-    /// Says what is missing or does not belong.
+    /// Returns a `LoadError` if a required record is missing or a record does not belong.
     pub fn from_parts(parts: impl IntoIterator<Item = Part>) -> Result<Self, LoadError> {
         let mut parts = parts.into_iter();
         let Some(Part::Meta(meta)) = parts.next() else {
@@ -204,15 +206,15 @@ impl State {
 }
 
 impl Cell {
-    /// A copy of the state that no longer changes: pointers only.
+    /// Returns an immutable snapshot of the cell's state. Only pointers are copied.
     pub fn freeze(&self) -> FrozenCell {
         self.state().freeze()
     }
 
-    /// The cell that these parts make.
+    /// Restores a cell from snapshot records.
     ///
     /// # Errors
-    /// Says what is missing or does not belong.
+    /// Returns a `LoadError` if a required record is missing or a record does not belong.
     pub fn from_parts(parts: impl IntoIterator<Item = Part>) -> Result<Self, LoadError> {
         State::from_parts(parts).map(Self::from_state)
     }

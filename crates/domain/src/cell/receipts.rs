@@ -1,6 +1,8 @@
-//! Receipts: why one routing decision fell as it did, recorded where it fell.
-//! Promise: enough to explain the choice from the log alone; bounded.
-//! Not here: making the choice (`matching`), reading them (`explain`).
+//! Routing decisions: a record of why each conversation was routed as it was, written when the
+//! decision is made.
+//!
+//! Each record has a bounded size and is enough to explain the decision from the log alone.
+//! `matching` makes the decisions and `explain` reads them.
 
 use std::sync::Arc;
 
@@ -10,91 +12,95 @@ use super::transcript::Author;
 use crate::ids::{AgentId, CellId, CellTime, LogIndex, PlanVersion, QueueId};
 use crate::plan::Strategy;
 
-/// Receipts kept for one conversation: the last eight tell every offer of a usual life. The oldest goes
-/// first; what a supervisor did stays in the transcript's items and remarks.
+/// Maximum number of routing decisions kept per conversation, which covers every offer of a typical
+/// one. The oldest is evicted first; supervisor actions remain in the transcript and notes.
 pub const RECEIPTS_MAX: usize = 8;
-/// Agents named in one receipt with why they were passed by: 24 bytes each, in every open conversation.
+/// Maximum number of excluded agents listed in one routing decision. Each takes 24 bytes in every
+/// open conversation.
 pub const EXCLUSIONS_MAX: usize = 8;
-/// Free agents named in one receipt, the first in the order of asking: 56 bytes each, in every open conversation.
+/// Maximum number of available agents listed in one routing decision, in offer order. Each takes 56
+/// bytes in every open conversation.
 pub const CONSIDERED_MAX: usize = 4;
 
-/// Why an eligible agent was not considered.
+/// The reason that an eligible agent was not considered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exclusion {
-    /// Chose not to take work, or will not after this work.
+    /// The agent is not ready, or will not be after their current work.
     NotReady,
-    /// The client is silent.
+    /// The agent's client has stopped responding.
     Unreachable,
-    /// No free units for this work.
+    /// The agent has no capacity for this conversation.
     AtCapacity,
-    /// Misses of offers in a row on this channel.
+    /// The agent missed too many consecutive offers on this channel (RONA).
     NotResponding,
-    /// A pause after a missed offer.
+    /// The agent is in a backoff period after a missed offer.
     BackOff,
-    /// Has just logged in and had an offer a moment ago.
+    /// The agent is in login ramp-up and recently received an offer.
     Ramp,
-    /// The shift is over, or ends before one more conversation would.
+    /// The agent's shift is over, or would end before another conversation.
     OffShift,
-    /// Declined this conversation.
+    /// The agent recently declined this conversation.
     PassedOver,
-    /// Leaves with the work in hand.
+    /// The agent was removed from the routing configuration and is only finishing current work.
     Retired,
-    /// Sits at a site where the customer may not be served.
+    /// The agent's site may not serve this customer.
     Residency,
-    /// Outsourcers at the agent's site have as many conversations as their contract allows, at a time or within the hour.
+    /// The outsourced agents at the agent's site have reached their concurrent or hourly contract
+    /// limit.
     Contract,
 }
 
-/// A free agent who could have had it, with what the strategy compared.
+/// An available agent who was a candidate, with the values that the strategy compared.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Considered {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// What the strategy goes by first.
+    /// The strategy's primary ranking value.
     pub by: Measure,
-    /// Conversations in hand, where that was compared; else 0.
+    /// The agent's number of current conversations if the strategy compares it, otherwise 0.
     pub count: u32,
-    /// End of the last handled conversation.
+    /// When the agent last finished handling a conversation.
     pub idle_since: CellTime,
 }
 
-/// What a strategy compares before anything else.
+/// The primary value by which a strategy ranks agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measure {
-    /// Who has work, and who has been idle for how long.
+    /// Agents are ranked by their number of conversations, then by idle time.
     Idle,
-    /// Units in use of those that there are.
+    /// The share of the agent's capacity that is in use.
     Load {
-        /// In use.
+        /// The number of capacity units in use.
         used: u32,
-        /// In all.
+        /// The total number of capacity units.
         capacity: u32,
     },
-    /// The last entry in which the agent was asked, 0 for none.
+    /// The log index of the last offer to the agent, or 0 if there was none.
     Asked(LogIndex),
-    /// The sum of the levels in what the queue requires.
+    /// The sum of the agent's levels in the skills and languages that the queue requires.
     Levels(u32),
-    /// The tier.
+    /// The agent's tier.
     Tier(u8),
-    /// Since when the agent counts as idle by the plan's weights, in milliseconds of cell time.
+    /// The agent's idle-since time adjusted by the configured weights, in milliseconds of cell
+    /// time.
     Weighed(i64),
 }
 
-/// Who stood beside the chosen agent.
+/// The agents who were considered or excluded when an agent was chosen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Others {
-    /// Free eligible agents at that moment, the chosen one among them.
+    /// The number of available, eligible agents, including the chosen one.
     pub candidates: u32,
-    /// The first of them in the order of asking, at most 4.
+    /// The top candidates in offer order, at most 4.
     pub considered: Vec<Considered>,
-    /// Eligible agents who were not free, at most 8, and why.
+    /// Eligible agents who were not available, with the reason, at most 8.
     pub excluded: Vec<(AgentId, Exclusion)>,
-    /// How many more were excluded than are named.
+    /// The number of additional excluded agents that are not listed.
     pub excluded_more: u32,
 }
 
 impl Others {
-    /// Nobody else was looked at.
+    /// Returns the value for a decision in which the chosen agent was the only candidate.
     pub(crate) fn alone() -> Self {
         Self {
             candidates: 1,
@@ -102,7 +108,7 @@ impl Others {
         }
     }
 
-    /// Names an agent who was left out, or counts one more.
+    /// Lists an excluded agent, or only counts them if the list is full.
     pub(crate) fn leave_out(&mut self, agent: &AgentId, why: Exclusion) {
         match self.excluded.len() < EXCLUSIONS_MAX {
             true => self.excluded.push((agent.clone(), why)),
@@ -111,43 +117,46 @@ impl Others {
     }
 }
 
-/// By which rule a decision fell: how the agent was found, or what was ordered.
+/// How a routing decision was made: the rule that selected the agent, or the action that moved the
+/// conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found {
-    /// By the queue's strategy among free agents.
+    /// The queue's strategy selected one of the available agents.
     ByStrategy(Strategy),
-    /// Preferred by the conversation.
+    /// The agent was the conversation's preferred agent.
     Preferred,
-    /// Named by a transfer.
+    /// A transfer specified the agent.
     Named,
-    /// Named by a supervisor for waiting work.
+    /// A supervisor assigned the waiting conversation to the agent.
     Assigned,
-    /// Passed on to a line.
+    /// The conversation was transferred to a queue.
     ToQueue,
-    /// Waits for one agent alone, as somebody asked.
+    /// The conversation was put in an agent's personal queue on request.
     ToOwnLine,
-    /// Taken from its agent, or from those for whom it was kept, by a supervisor.
+    /// A supervisor took the conversation from the agent who owned it or that it was waiting for.
     Requeued,
-    /// Put back in its line after a defect, by a supervisor.
+    /// A supervisor returned the conversation to its queue from quarantine.
     Released,
-    /// Ended by a supervisor.
+    /// A supervisor ended the conversation.
     Ended,
-    /// By another cell, among its free agents.
+    /// Another cell selected one of its available agents.
     InCell(CellId),
-    /// By the intake table, once the customer had written the first words; without a line it stays in its own.
+    /// The intake table routed the conversation by the customer's first message. If no target queue
+    /// is recorded, it stayed in its queue.
     ByFirstWords,
-    /// Taken without what the client said of the customer and the floor plan does not know.
+    /// The conversation was accepted, but customer details that the routing configuration does not
+    /// define were dropped.
     WithoutUnknown,
 }
 
 impl Found {
-    /// Whether a person named the agent.
+    /// Returns true if a transfer or assignment specified the agent.
     pub fn is_by_name(self) -> bool {
         matches!(self, Self::Named | Self::Assigned)
     }
 }
 
-/// Notes how an agent's offer ended with the decision that made it: the newest one for that agent.
+/// Records the outcome of an offer on the newest routing decision that chose `agent`.
 pub(crate) fn note_outcome(receipts: &mut [Arc<Receipt>], agent: &AgentId, outcome: OfferOutcome) {
     let mut newest_first = receipts.iter_mut().rev();
     let of_agent = newest_first.find(|receipt| receipt.chosen.as_ref() == Some(agent));
@@ -156,48 +165,50 @@ pub(crate) fn note_outcome(receipts: &mut [Arc<Receipt>], agent: &AgentId, outco
     }
 }
 
-/// What was decided without an offer.
+/// The details of a routing decision that a person or rule made directly, rather than through a
+/// queue's strategy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
-    /// Who; the machine itself where nobody had a hand in it.
+    /// The party that made the decision, or `Author::System` if it was automatic.
     pub by: Author,
-    /// Why, in the words of a supervisor or of the machine; at most 1 KiB, empty where an agent passed it on.
+    /// The reason given by the supervisor or the system, at most 1 KiB. Empty for a transfer by an
+    /// agent.
     pub why: Box<str>,
-    /// The line to which it was passed on.
+    /// The queue that the conversation was moved to, if any.
     pub to: Option<QueueId>,
 }
 
-/// One routing decision.
+/// The record of one routing decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
-    /// The entry in which it fell.
+    /// The log index at which the decision was made.
     pub index: LogIndex,
-    /// When.
+    /// When the decision was made.
     pub at: CellTime,
-    /// The floor plan whose requirements held.
+    /// The routing configuration version whose requirements applied.
     pub plan: PlanVersion,
-    /// How many steps of the queue's widening held.
+    /// The number of overflow steps that applied.
     pub widened: u8,
-    /// How long the conversation had waited since it first entered a line, in milliseconds.
+    /// The conversation's wait since it first entered a queue, in milliseconds.
     pub waited_ms: u64,
-    /// Free eligible agents at that moment.
+    /// The number of available, eligible agents at the time.
     pub candidates: u32,
-    /// The first of them in the order of asking, at most 4, with what was compared.
+    /// The top candidates in offer order with their ranking values, at most 4.
     pub considered: Vec<Considered>,
-    /// Who was chosen; `None` where it went to a line, or ended.
+    /// The chosen agent, or `None` if the conversation was queued or ended.
     pub chosen: Option<AgentId>,
-    /// By which rule.
+    /// How the decision was made.
     pub found: Found,
-    /// Eligible agents who were not free, at most 8, and why.
+    /// Eligible agents who were not available, with the reason, at most 8.
     pub excluded: Vec<(AgentId, Exclusion)>,
-    /// How many more were excluded than are named.
+    /// The number of additional excluded agents that are not listed.
     pub excluded_more: u32,
-    /// Why the chosen agent declined, if a reason was given; at most 128 bytes.
+    /// The chosen agent's reason for declining, if they gave one. At most 128 bytes.
     pub declined: Option<Box<str>>,
-    /// How the offer ended that was made, once it has.
+    /// How the resulting offer ended, once it has.
     pub outcome: Option<OfferOutcome>,
-    /// Who decided it and why, where that was no strategy.
+    /// The party that made the decision and their reason, if a strategy did not make it.
     pub ordered: Option<Box<Order>>,
-    /// Why the agent's cell was asked, where another one found the agent.
+    /// Why the agent's cell was selected, if the agent is remote.
     pub choice: Option<Arc<Choice>>,
 }

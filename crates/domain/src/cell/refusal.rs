@@ -1,6 +1,7 @@
-//! Every "no" of the cell machine, typed.
-//! Promise: one reason per cause; its fields hold every value that the sentence names.
-//! Not here: failures of the machinery (`ports`).
+//! The typed reasons for which the ACD state machine refuses a command.
+//!
+//! Each cause has its own variant, whose fields hold every value in its message. Infrastructure
+//! failures are errors rather than refusals, and are defined in the `ports` crate.
 
 use crate::ids::{
     AgentId, CellId, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId, RequestId, Sequence,
@@ -8,353 +9,356 @@ use crate::ids::{
 };
 use crate::plan::Residency;
 
-/// Why a command was refused. Refusals are replies: the machine works as it should.
+/// The reason that a command was refused. A refusal is a normal reply, not a malfunction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No such conversation in this cell.
+    /// The conversation does not exist in this cell.
     #[error("conversation {conversation} does not exist")]
     ConversationNotFound {
-        /// The id that was asked for.
+        /// The requested conversation ID.
         conversation: ConversationId,
     },
     /// The conversation has ended.
     #[error("conversation {conversation} is closed")]
     ConversationClosed {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
     },
-    /// The command does not fit the conversation's state.
-    #[error("conversation {conversation} is {state}, which does not allow this")]
+    /// The command is not allowed in the conversation's current phase.
+    #[error("this action is not allowed while conversation {conversation} is {state}")]
     WrongState {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Its state, as a word.
+        /// The name of the current phase.
         state: &'static str,
     },
-    /// Nothing was written.
+    /// The message has no content.
     #[error("the message is empty")]
     MessageEmpty,
-    /// More than the limit.
-    #[error("the message has {bytes} bytes, {limit} are allowed")]
+    /// The message exceeds the size limit.
+    #[error("the message is {bytes} bytes; the limit is {limit}")]
     MessageTooLarge {
-        /// Its size in bytes.
+        /// The size of the message in bytes.
         bytes: u64,
         /// The limit in bytes.
         limit: u64,
     },
-    /// A score outside 1 to 5.
-    #[error("score {score} is outside 1 to 5")]
+    /// The rating score is not between 1 and 5.
+    #[error("score {score} is not between 1 and 5")]
     ScoreOutOfRange {
         /// The score that was given.
         score: u32,
     },
-    /// No such queue in the plan, or it is retired.
+    /// The queue is not in the routing configuration, or is retired.
     #[error("queue {queue} does not exist")]
     QueueNotFound {
-        /// The queue's name.
+        /// The requested queue ID.
         queue: QueueId,
     },
-    /// The queue takes nothing at present.
+    /// The queue is paused and accepts no new conversations.
     #[error("queue {queue} is paused")]
     QueuePaused {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// What the customer reads.
+        /// The text to show to the customer.
         text: String,
-        /// The floor plan alone pauses it: no supervisor can let it go on.
+        /// Whether only the routing configuration pauses the queue, in which case a supervisor
+        /// cannot resume it.
         by_plan: bool,
     },
-    /// The queue takes nothing new outside its opening hours.
+    /// The queue accepts no new conversations outside its opening hours.
     #[error("queue {queue} is closed at this hour")]
     QueueClosed {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// When it opens next, Unix milliseconds; 0 where it never does within a year.
+        /// When the queue next opens, in Unix milliseconds, or 0 if it does not open within a year.
         opens_wall_ms: u64,
-        /// What the customer reads.
+        /// The text to show to the customer.
         text: String,
     },
-    /// A supervisor has paused the queue already.
-    #[error("queue {queue} is paused already, by {by}")]
+    /// A supervisor has already paused the queue.
+    #[error("queue {queue} is already paused by {by}")]
     QueuePausedAlready {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// Who paused it.
+        /// The supervisor who paused the queue.
         by: StaffId,
-        /// Why.
+        /// That supervisor's reason.
         why: String,
     },
     /// No supervisor has paused the queue.
     #[error("queue {queue} is not paused by a supervisor")]
     QueueNotPaused {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// Whether the floor plan pauses it.
+        /// Whether the routing configuration pauses the queue.
         by_plan: bool,
     },
-    /// The line is full.
-    #[error("queue {queue} is full at {limit} waiting")]
+    /// The queue has reached its maximum length.
+    #[error("queue {queue} is full ({limit} conversations waiting)")]
     QueueFull {
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
-        /// The limit.
+        /// The maximum number of waiting conversations.
         limit: u32,
-        /// What the customer reads.
+        /// The text to show to the customer.
         text: String,
-        /// Try again after this many milliseconds.
+        /// Retry after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// No such account in the plan.
+    /// The channel account is not in the routing configuration.
     #[error("channel account {account} does not exist")]
     AccountNotFound {
-        /// The account's name.
+        /// The requested account ID.
         account: String,
     },
-    /// A group that nobody of the plan is in, or a skill that it does not have.
-    #[error("the floor plan has no {kind} \"{name}\"{}", or_meant(.meant.as_deref()))]
+    /// A reassignment refers to a team or skill that is not in the routing configuration.
+    #[error("the routing configuration has no {kind} \"{name}\"{}", or_meant(.meant.as_deref()))]
     GroupUnknown {
-        /// `team` or `skill`.
+        /// Either `team` or `skill`.
         kind: &'static str,
-        /// What was named.
+        /// The requested name.
         name: String,
-        /// What may have been meant.
+        /// A similar name that exists, if any.
         meant: Option<String>,
     },
-    /// No such agent in the plan, or retired.
+    /// The agent is not in the routing configuration, or is retired.
     #[error("agent {agent} does not exist")]
     AgentNotFound {
-        /// The agent's name.
+        /// The requested agent ID.
         agent: AgentId,
     },
     /// The agent is not logged in.
     #[error("agent {agent} is not logged in")]
     AgentNotLoggedIn {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
     },
-    /// The agent takes no work at present.
+    /// The agent's status is not ready.
     #[error("agent {agent} is not ready")]
     AgentNotReady {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
     },
-    /// The agent's client is silent.
-    #[error("agent {agent} is out of reach")]
+    /// The agent's client has stopped responding.
+    #[error("agent {agent} is unreachable")]
     AgentUnreachable {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
     },
-    /// No free units for this work.
-    #[error("agent {agent} has {free} free units, {needed} are needed")]
+    /// The agent does not have enough free capacity for the conversation.
+    #[error("agent {agent} has {free} free capacity units, but {needed} are needed")]
     AgentAtCapacity {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
-        /// Free units.
+        /// The number of free capacity units.
         free: u32,
-        /// Units needed.
+        /// The number of capacity units needed.
         needed: u32,
     },
-    /// The agent lacks what the queue requires.
-    #[error("agent {agent} may not serve queue {queue}")]
+    /// The agent does not meet the queue's requirements.
+    #[error("agent {agent} does not meet the requirements of queue {queue}")]
     AgentNotSkilled {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
-        /// The queue.
+        /// The ID of the queue.
         queue: QueueId,
     },
-    /// The agent sits where the customer may not be served.
-    #[error("agent {agent} sits at {site}, and this customer may be served at {residency} alone")]
+    /// Data residency rules do not allow the agent's site to serve the customer.
+    #[error("agent {agent} works at {site}, but this customer may only be served at {residency}")]
     AgentOutside {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
-        /// Where the agent sits.
+        /// The agent's site.
         site: SiteId,
-        /// Where the customer may be served.
+        /// The sites that may serve the customer.
         residency: Residency,
     },
-    /// The agent works for an outsourcer, who has all that was agreed.
+    /// The agent is outsourced, and their site has reached its contract limit.
     #[error(
-        "outsourcers at {site} have as many conversations as their contract allows ({limit}): agent {agent} gets no other one"
+        "agent {agent} cannot take another conversation: outsourced agents at {site} have \
+         reached their contract limit ({limit})"
     )]
     ContractFull {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
-        /// Where the agent sits.
+        /// The agent's site.
         site: SiteId,
-        /// Conversations that outsourcers have there at a time, or within an hour: the limit that is reached.
+        /// The concurrent or hourly limit that was reached.
         limit: u32,
     },
-    /// The login that the command carries is no longer the agent's.
-    #[error("session {session} of agent {agent} has ended; {current} is in force")]
+    /// The command's session is no longer the agent's current session.
+    #[error("session {session} of agent {agent} has ended; the current session is {current}")]
     StaleSession {
-        /// The agent.
+        /// The ID of the agent.
         agent: AgentId,
-        /// The session that was given.
+        /// The session in the command.
         session: Session,
-        /// The session in force, 0 for none.
+        /// The agent's current session, or 0 if there is none.
         current: Session,
     },
-    /// Somebody else speaks for our side by now.
-    #[error("owner epoch {given} has passed; {current} is in force")]
+    /// The command's owner epoch is stale, because the conversation has changed owner.
+    #[error("owner epoch {given} is stale; the current epoch is {current}")]
     StaleOwnerEpoch {
-        /// The epoch that was given.
+        /// The epoch in the command.
         given: OwnerEpoch,
-        /// The epoch in force.
+        /// The conversation's current epoch.
         current: OwnerEpoch,
-        /// Who owns the conversation now, if an agent does.
+        /// The agent who now owns the conversation, if any.
         owner: Option<AgentId>,
     },
-    /// No such offer.
+    /// The offer does not exist.
     #[error("offer {offer} does not exist")]
     OfferNotFound {
-        /// The offer.
+        /// The requested offer ID.
         offer: OfferId,
     },
-    /// The offer has ended before the answer came.
-    #[error("offer {offer} was {outcome} before the answer came")]
+    /// The offer ended before the agent's response arrived.
+    #[error("offer {offer} was {outcome} before the response arrived")]
     OfferEnded {
-        /// The offer.
+        /// The ID of the offer.
         offer: OfferId,
-        /// `accepted`, `declined`, `expired`, `rescinded` or `cancelled`.
+        /// One of `accepted`, `declined`, `expired`, `rescinded` or `cancelled`.
         outcome: &'static str,
-        /// Who accepted it or owns the conversation now, if an agent does.
+        /// The agent who accepted the offer or now owns the conversation, if any.
         by: Option<AgentId>,
-        /// How long before the answer, where it lapsed, in milliseconds.
+        /// If the offer expired, how many milliseconds late the response was.
         late_ms: u64,
     },
-    /// The offer is another agent's.
-    #[error("offer {offer} is not made to agent {agent}")]
+    /// The offer was made to a different agent.
+    #[error("offer {offer} was not made to agent {agent}")]
     OfferNotYours {
-        /// The offer.
+        /// The ID of the offer.
         offer: OfferId,
-        /// Who answered.
+        /// The agent who responded.
         agent: AgentId,
     },
-    /// The same id came with another content.
-    #[error("request id {request_id} was used with another content")]
+    /// The request ID was already used with a different payload.
+    #[error("request ID {request_id} was already used with different content")]
     RequestIdReused {
-        /// The id.
+        /// The reused request ID.
         request_id: RequestId,
     },
-    /// The table of remembered requests is full.
+    /// The idempotency table is full.
     #[error("too many requests in a short time")]
     TooManyRequests {
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// A cursor that lies ahead of the transcript.
-    #[error("cursor {given} lies ahead of the last item {last}")]
+    /// The cursor is past the end of the transcript.
+    #[error("cursor {given} is past the last transcript item ({last})")]
     CursorFromTheFuture {
-        /// The cursor.
+        /// The cursor in the request.
         given: Sequence,
-        /// The last item.
+        /// The sequence number of the last item.
         last: Sequence,
     },
-    /// The conversation was set aside after a defect.
-    #[error("set aside after a defect at log index {index}")]
+    /// The command hit a defect in the state machine, or its conversation is quarantined after one.
+    #[error("quarantined after a state machine defect at log index {index}")]
     MachineDefect {
-        /// The conversation, if the defect has one.
+        /// The quarantined conversation, if the defect concerns one.
         conversation: Option<ConversationId>,
-        /// Where it happened.
+        /// The log index at which the defect occurred.
         index: LogIndex,
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// The cell has not adopted a plan that knows this.
-    #[error("the cell has floor plan version {version} in force")]
+    /// The cell has not yet activated the routing configuration that the command depends on.
+    #[error("the cell is still on routing configuration version {version}")]
     PlanBehind {
-        /// The version in force, 0 for none.
+        /// The active version, or 0 if there is none.
         version: u64,
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// The customer's conversations begin in another cell, or the agent belongs to one.
-    #[error("another cell answers for this customer or agent")]
+    /// The customer or agent belongs to another cell.
+    #[error("this customer or agent belongs to another cell")]
     BucketElsewhere {
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// A cell keeps at most so many conversations.
-    #[error("the cell is full at {limit} conversations")]
+    /// The cell holds the maximum number of conversations.
+    #[error("the cell is full ({limit} conversations)")]
     CellFull {
-        /// The limit.
+        /// The maximum number of conversations.
         limit: u64,
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// As much work as may be shared with another cell is under way.
-    #[error("too many claims between this cell and cell {cell}")]
+    /// The maximum number of remote agent requests are open between two cells.
+    #[error("too many remote agent requests are open between this cell and cell {cell}")]
     TooManyClaims {
         /// The other cell.
         cell: CellId,
-        /// Try again after this many milliseconds.
+        /// Retry after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// Too much that has ended waits for the archives.
-    #[error("{waiting} ended conversations of {bytes} bytes wait to be archived")]
+    /// The backlog of ended conversations waiting to be archived is full.
+    #[error("the archive backlog is full: {waiting} ended conversations ({bytes} bytes) are waiting")]
     ArchiveBehind {
-        /// How many.
+        /// The number of conversations in the backlog.
         waiting: u64,
-        /// Their weight in bytes.
+        /// The estimated size of the backlog in bytes.
         bytes: u64,
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// The conversation has left, or may have left, the state for the archive while the command was on its
-    /// way: the same command again is answered from there.
-    #[error("conversation {conversation} has gone to the archive")]
+    /// The conversation was, or may have been, archived while the command was in flight. A retry is
+    /// answered from the archive.
+    #[error("conversation {conversation} was just archived; retry the request")]
     LookAgain {
-        /// The id that was asked for.
+        /// The requested conversation ID.
         conversation: ConversationId,
-        /// Try again after this many milliseconds; the id stays.
+        /// Retry with the same request ID after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// What a leader says was archived is not what was sealed. No client sees this.
-    #[error("{count} conversations were sealed up to {upto}, and {said} are said to be archived")]
+    /// The leader's archive report does not match the sealed conversations. Clients never see this
+    /// refusal.
+    #[error("{count} conversations were sealed up to log index {upto}, but {said} were reported as archived")]
     ArchiveDiffers {
-        /// The index that was named.
+        /// The log index in the report.
         upto: LogIndex,
-        /// How many were sealed.
+        /// The number of conversations that were sealed.
         count: u64,
-        /// How many were said.
+        /// The number of conversations that were reported as archived.
         said: u64,
     },
-    /// Wrap-up may not end yet in this queue.
-    #[error("wrap-up of conversation {conversation} ends in {remaining_ms} ms, not earlier")]
+    /// The queue does not allow wrap-up to end early.
+    #[error("wrap-up of conversation {conversation} cannot end early; {remaining_ms} ms remain")]
     WrapUpNotOver {
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: ConversationId,
-        /// Milliseconds left.
+        /// The remaining wrap-up time in milliseconds.
         remaining_ms: u64,
     },
-    /// The epoch is right, but somebody else, or nobody, owns the conversation.
+    /// The owner epoch is current, but the agent does not own the conversation.
     #[error("agent {agent} does not own the conversation")]
     NotOwner {
-        /// Who acted.
+        /// The agent who sent the command.
         agent: AgentId,
-        /// Who owns it, if an agent does.
+        /// The agent who owns the conversation, if any.
         owner: Option<AgentId>,
     },
-    /// This side may not do this.
+    /// The caller's role is not allowed to perform this action.
     #[error("a {actor} may not {act}")]
     NotAllowed {
-        /// `customer`, `bot`, `supervisor`.
+        /// The caller's role: `customer`, `bot` or `supervisor`.
         actor: &'static str,
-        /// What was asked for.
+        /// The action that was attempted.
         act: &'static str,
     },
-    /// A lease may not lapse so soon after a leader has started.
-    #[error("the leader has heard agents for too short a time")]
+    /// A lease cannot expire this soon after a leader change.
+    #[error("the leader started too recently to expire an agent's lease")]
     LeaseTooEarly {
-        /// Try again after this many milliseconds.
+        /// Retry after this many milliseconds.
         retry_after_ms: u64,
     },
-    /// A field is outside its bounds.
-    #[error("{field} is longer than {limit} bytes or entries")]
+    /// A field exceeds its length limit.
+    #[error("{field} exceeds the limit of {limit} bytes or entries")]
     FieldTooLong {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// The limit.
+        /// The maximum number of bytes or entries.
         limit: u64,
     },
 }

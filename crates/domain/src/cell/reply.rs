@@ -1,6 +1,7 @@
-//! What the machine answers to the proposer of a command.
-//! Promise: the same command in the same state gives the same reply on every replica.
-//! Not here: the events that a command causes.
+//! The replies that the state machine returns to the proposer of a command.
+//!
+//! The same command in the same state produces the same reply on every replica. See `event` for the
+//! events that a command produces.
 
 use std::sync::Arc;
 
@@ -8,79 +9,80 @@ use super::across::ClaimAnswer;
 use super::refusal::Refusal;
 use crate::ids::{CellTime, ConversationId, OwnerEpoch, QueueId, Sequence, Session};
 
-/// The answer to one command.
+/// The reply to one command.
 pub type Reply = Result<Done, Refusal>;
 
-/// What was done.
+/// The result of a successful command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Done {
-    /// Nothing more to say.
+    /// The command succeeded and has no result.
     Nothing,
-    /// A conversation is open for this customer.
+    /// The customer has an open conversation.
     Opened(Opened),
-    /// A message is stored.
+    /// The message was stored.
     Sent(Sent),
-    /// The agent has a session.
+    /// The agent is signed in.
     LoggedIn(LoggedIn),
-    /// The agent owns the conversation.
+    /// The agent now owns the conversation.
     Owned(Owned),
-    /// Due deadlines have fired.
+    /// Due deadlines were fired.
     Ticked(Ticked),
-    /// What another cell's claim is told.
+    /// The reply to another cell's remote agent request.
     Claimed(ClaimAnswer),
 }
 
-/// A conversation is open.
+/// The result of opening a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Opened {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Its line.
+    /// The conversation's queue.
     pub queue: QueueId,
-    /// The first message's place, if the request carried one.
+    /// The sequence number of the first message, if the request had one.
     pub sequence: Option<Sequence>,
-    /// Whether it was open before this request (rule 7).
+    /// Whether the conversation was already open before this request (rule 7).
     pub existing: bool,
-    /// What the customer reads: the greeting, or that nobody is staffed.
+    /// The text to show to the customer: the greeting, or a notice that no agents are signed in.
     pub text: Arc<str>,
 }
 
-/// A message is stored.
+/// The result of storing a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sent {
-    /// The conversation; another one than asked for when it was continued.
+    /// The conversation that stores the message. It differs from the requested one if that was
+    /// continued.
     pub conversation: ConversationId,
-    /// The message's place in the transcript.
+    /// The message's sequence number in the transcript.
     pub sequence: Sequence,
-    /// When it was stored, cell time.
+    /// When the message was stored, in cell time.
     pub at: CellTime,
-    /// When it was stored, the leader's wall clock in Unix milliseconds.
+    /// When the message was stored, on the leader's wall clock in Unix milliseconds.
     pub wall_ms: u64,
 }
 
-/// The agent has a session.
+/// The result of signing in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoggedIn {
-    /// The session.
+    /// The agent's session.
     pub session: Session,
-    /// Whether it existed before.
+    /// Whether an existing session was resumed.
     pub resumed: bool,
 }
 
-/// The agent owns a conversation.
+/// The result of an agent taking ownership of a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owned {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// The epoch in which the agent speaks.
+    /// The owner epoch that the agent must send with later actions.
     pub owner_epoch: OwnerEpoch,
 }
 
-/// Due deadlines have fired.
+/// The result of a tick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticked {
-    /// How many, those put back because they had been renewed included.
+    /// The number of deadlines fired, including those that were only rescheduled.
     pub fired: u32,
-    /// Whether more are due at this cell time.
+    /// Whether more deadlines are due at the current cell time.
     pub more_due: bool,
 }

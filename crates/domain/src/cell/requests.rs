@@ -1,6 +1,8 @@
-//! Remembered requests: the first answer, given again to every copy.
-//! Promise: at most 64 an object and side; nothing younger than ten minutes of cell time is lost.
-//! Not here: messages, whose ids live in the transcript as long as their conversation.
+//! Idempotency records: each retry of a request gets the reply of the first attempt.
+//!
+//! An object stores at most 64 records per role, and keeps each for at least ten minutes of cell
+//! time. Messages are deduplicated separately, by their IDs in the transcript, for the lifetime of
+//! the conversation.
 
 use mutants::{Mutant, planted};
 
@@ -8,13 +10,17 @@ use super::refusal::Refusal;
 use super::reply::Done;
 use crate::ids::{AgentId, CellTime, RequestId, StaffId};
 
-/// Rows that one side may have in one object: two a second for ten minutes would not fit, but
-/// no client has more than one command a request id, and full only means "a little later".
+/// Maximum number of idempotency records per role in one object.
+///
+/// Two requests per second for ten minutes would not fit. However, a retry adds no record, and a
+/// full table only delays new requests.
 pub const REQUESTS_MAX: usize = 64;
-/// How long an answer is kept, in milliseconds of cell time; SDK and edges stop retrying after 2 minutes.
+/// How long an idempotency record is kept, in milliseconds of cell time. SDKs and edges stop
+/// retrying after 2 minutes.
 pub const REQUEST_KEPT_MS: u64 = 600_000;
 
-/// Whose table of the object a row belongs to: nobody can fill another side's.
+/// The role whose quota an idempotency record counts against. One role cannot use up another's
+/// quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     /// The customer.
@@ -25,10 +31,10 @@ pub enum Side {
     Staff,
 }
 
-/// Who made a request; part of its key.
+/// The caller that made a request. Part of the idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// The object's customer.
+    /// The customer that the conversation or customer record belongs to.
     Customer,
     /// An agent.
     Agent(AgentId),
@@ -39,7 +45,7 @@ pub enum Principal {
 }
 
 impl Principal {
-    /// The side of the table that this principal writes.
+    /// Returns the role whose quota this caller uses.
     pub fn side(&self) -> Side {
         match self {
             Self::Customer => Side::Customer,
@@ -49,22 +55,23 @@ impl Principal {
     }
 }
 
-/// One remembered request.
+/// The stored reply to one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remembered {
-    /// Who made it.
+    /// The caller that made the request.
     pub principal: Principal,
-    /// Its id.
+    /// The ID of the request.
     pub id: RequestId,
-    /// A hash of what was asked, without epoch and session.
+    /// A hash of the request's payload, excluding the epoch and session.
     pub payload_hash: u64,
-    /// When it was answered.
+    /// When the request was answered.
     pub at: CellTime,
-    /// The answer.
+    /// The original reply.
     pub done: Done,
 }
 
-/// Finds the first answer to a request, or that its id came with another content.
+/// Returns the original reply to a request, or `None` if the request is new. Refuses a request ID
+/// that was used with a different payload.
 pub(crate) fn recall(
     rows: &[Remembered],
     principal: &Principal,
@@ -85,7 +92,7 @@ pub(crate) fn recall(
     }
 }
 
-/// Whether a side may have one more row at `now`.
+/// Refuses the request if its role has no room for another record at time `now`.
 pub(crate) fn check_room(rows: &[Remembered], side: Side, now: CellTime) -> Result<(), Refusal> {
     if rows.len() < REQUESTS_MAX {
         return Ok(());
@@ -105,16 +112,16 @@ pub(crate) fn check_room(rows: &[Remembered], side: Side, now: CellTime) -> Resu
     Err(Refusal::TooManyRequests { retry_after_ms })
 }
 
-/// Drops the rows that are ten minutes old, and the room that they took.
+/// Removes the records that are ten minutes old and releases their memory.
 pub(crate) fn forget(rows: &mut Vec<Remembered>, now: CellTime) {
     rows.retain(|row| now.since_ms(row.at) < REQUEST_KEPT_MS);
     rows.shrink_to_fit();
 }
 
-/// Adds a row and drops those that are older than ten minutes.
+/// Adds a record and removes those that are ten minutes old.
 pub(crate) fn remember(rows: &mut Vec<Remembered>, row: Remembered, now: CellTime) {
     rows.retain(|old| now.since_ms(old.at) < REQUEST_KEPT_MS);
-    // Most tables hold one or two rows for ever: they grow by one.
+    // Most tables never hold more than one or two records, so grow by one.
     if rows.len() == rows.capacity() && rows.len() < 4 {
         rows.reserve_exact(1);
     }

@@ -1,6 +1,9 @@
-//! What an agent must have for a conversation that waits, also after the floor plan has changed.
-//! Promise: a new plan keeps nobody out who could serve what waits already, and lets nobody in sooner than its own steps do.
-//! Not here: when a step begins (`deadlines`), who is free (`classes`).
+//! Determines the agent requirements of a waiting conversation, including across routing
+//! configuration changes.
+//!
+//! A new configuration never excludes an agent who was already eligible for a waiting conversation,
+//! and never admits an agent earlier than its own overflow steps allow. See `deadlines` for when a
+//! step starts and `routing_classes` for which agents are available.
 
 use std::sync::Arc;
 
@@ -9,7 +12,8 @@ use super::state::State;
 use crate::ids::PlanVersion;
 use crate::plan::{QueuePlan, Requirement, are_implied};
 
-/// How far a queue is widened for a conversation.
+/// How far a conversation has overflowed: the number of steps, and any requirements carried over
+/// from an earlier routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reach {
     steps: u8,
@@ -17,8 +21,11 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// So many steps, for work that agents could have who meet `before`: that goes on until a step lets in all of them. The
-    /// last step holds in any case, so that nobody waits for agents whom no plan knows any more.
+    /// Creates the level at `steps` for a conversation whose previous requirements were `before`.
+    ///
+    /// Those requirements are carried over until a step admits every agent that they admit. The
+    /// last step always replaces them, so that a conversation never waits for agents who are no
+    /// longer configured.
     fn new(rules: &QueuePlan, steps: usize, before: &[Requirement]) -> Self {
         let is_last = steps >= rules.widen.len();
         let goes_on = !is_last && !are_implied(rules.requires_at(steps), before);
@@ -30,7 +37,8 @@ impl Reach {
 }
 
 impl Conversation {
-    /// Stands in its line by a plan from now on.
+    /// Classifies the conversation under another routing configuration version, at the given
+    /// overflow level.
     pub(crate) fn stand_by(&mut self, plan: PlanVersion, reach: Reach) {
         self.classed_by = plan;
         self.widen(reach);
@@ -43,7 +51,7 @@ impl Conversation {
 }
 
 impl State {
-    /// What an agent must have for a conversation at present.
+    /// Returns the requirements that an agent must currently meet to serve a conversation.
     pub(crate) fn requires<'s>(&'s self, found: &'s Conversation) -> &'s [Requirement] {
         if let Some(let_in) = &found.let_in {
             return let_in;
@@ -52,18 +60,20 @@ impl State {
         rules.map_or(&[][..], |rules| rules.requires_at(found.widened.into()))
     }
 
-    /// How far the queue is widened for a conversation by another plan, whose steps have other numbers.
+    /// Translates a conversation's overflow level to another routing configuration version, whose
+    /// steps may be numbered differently.
     pub(crate) fn reach_by(&self, plan: PlanVersion, found: &Conversation) -> Reach {
         let of = |version| self.plan_at(version)?.queues.get(&found.queue);
         let rules = of(plan).filter(|_| plan != found.classed_by);
         let Some(rules) = rules else {
-            // The last rules of a queue that the plan lacks go on.
+            // A queue that was removed from the configuration keeps its last rules.
             return Reach {
                 steps: found.widened,
                 let_in: found.let_in.clone(),
             };
         };
-        // Plans are kept for what waits. What was with an agent meanwhile goes by the rules with which it entered.
+        // Configurations are retained for waiting conversations. One that was with an agent in the
+        // meantime uses the rules under which it entered the queue.
         let before = match of(found.classed_by) {
             None if found.let_in.is_none() => {
                 let entered = self.rules(found);
@@ -74,7 +84,7 @@ impl State {
         Reach::new(rules, rules.step_within(before), before)
     }
 
-    /// How far it is widened for a conversation after so many steps.
+    /// Returns a conversation's overflow level after `steps` steps.
     pub(crate) fn reach_after(&self, steps: u8, found: &Conversation) -> Reach {
         let rules = self.queue_plan(found.classed_by, &found.queue);
         match (rules, &found.let_in) {

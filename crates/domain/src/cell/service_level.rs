@@ -1,11 +1,13 @@
-//! The service level: six definitions over the same counters.
-//! Promise: exact integers; the definition is the queue's and recomputable from the log.
-//! Not here: counting (`evolve::floor`).
+//! Computes the service level from a queue's counters, using one of six definitions.
+//!
+//! The calculation uses exact integer arithmetic. Each queue selects its definition, and the result
+//! can be recomputed from the log. `evolve` maintains the counters.
 
 use super::floor::Totals;
 use crate::plan::ServiceLevelDefinition;
 
-/// The share in basis points (hundredths of a percent), rounded to the nearest; `None` without a sample.
+/// Returns the service level in basis points (hundredths of a percent), rounded to the nearest.
+/// Returns `None` if no conversations count toward it.
 pub fn share_bp(totals: &Totals, definition: ServiceLevelDefinition) -> Option<u32> {
     let (part, whole) = fraction(totals, definition);
     if whole == 0 {
@@ -41,7 +43,7 @@ mod tests {
     use ServiceLevelDefinition as Definition;
 
     #[test]
-    fn the_six_definitions_give_the_golden_shares() {
+    fn each_definition_matches_its_golden_value() {
         let totals = Totals {
             answered: 1_000,
             answered_in: 860,
@@ -64,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_sample_there_is_no_share() {
+    fn service_level_is_none_without_samples() {
         assert_eq!(share_bp(&Totals::default(), Definition::AnsweredOnly), None);
     }
 }

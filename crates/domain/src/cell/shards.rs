@@ -1,17 +1,18 @@
-//! A map in copy-on-write shards: freezing it copies a thousand pointers, not the content.
-//! Promise: iteration is in a fixed order; a frozen copy never changes.
-//! Not here: what is stored.
+//! A map split into copy-on-write shards, so that a snapshot copies about a thousand pointers
+//! instead of the contents.
+//!
+//! Iteration order is deterministic, and later writes never affect a clone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A key that knows its shard.
+/// A key that determines its own shard.
 pub trait ShardKey: Ord + Clone {
-    /// A number whose low bits choose the shard; the same on every replica.
+    /// Returns a number whose low bits select the shard. It must be the same on every replica.
     fn shard(&self) -> u64;
 }
 
-/// A map of `Arc`ed values in `Arc`ed shards.
+/// A copy-on-write map in which both the shards and the values are behind an `Arc`.
 #[derive(Debug, Clone)]
 pub struct Shards<K, V> {
     shards: Vec<Arc<BTreeMap<K, Arc<V>>>>,
@@ -19,9 +20,9 @@ pub struct Shards<K, V> {
 }
 
 impl<K: ShardKey, V: Clone> Shards<K, V> {
-    /// An empty map with `count` shards, a power of two.
+    /// Creates an empty map with `count` shards. Panics unless `count` is a power of two.
     pub fn new(count: usize) -> Self {
-        assert!(count.is_power_of_two(), "a shard is found by a mask");
+        assert!(count.is_power_of_two(), "the shard count must be a power of two");
         Self {
             shards: vec![Arc::default(); count],
             len: 0,
@@ -32,12 +33,13 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
         (key.shard() as usize) & (self.shards.len() - 1)
     }
 
-    /// The value of a key.
+    /// Returns the value for `key`.
     pub fn get(&self, key: &K) -> Option<&Arc<V>> {
         self.shards[self.at(key)].get(key)
     }
 
-    /// The value of a key, made this map's own.
+    /// Returns the value for `key` mutably, first cloning the shard and the value if they are
+    /// shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = self.at(key);
         Arc::make_mut(&mut self.shards[at])
@@ -45,7 +47,7 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
             .map(Arc::make_mut)
     }
 
-    /// Puts a value.
+    /// Inserts or replaces the value for `key`.
     pub fn insert(&mut self, key: K, value: Arc<V>) {
         let at = self.at(&key);
         if Arc::make_mut(&mut self.shards[at])
@@ -56,7 +58,7 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
         }
     }
 
-    /// Takes a value out.
+    /// Removes and returns the value for `key`.
     pub fn remove(&mut self, key: &K) -> Option<Arc<V>> {
         let at = self.at(key);
         if !self.shards[at].contains_key(key) {
@@ -67,27 +69,27 @@ impl<K: ShardKey, V: Clone> Shards<K, V> {
         removed
     }
 
-    /// How many values there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns true if the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All values, shard by shard, in a shard by key.
+    /// Returns all entries, ordered by shard and then by key.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &Arc<V>)> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
-    /// How many shards there are.
+    /// Returns the number of shards.
     pub fn shard_count(&self) -> usize {
         self.shards.len()
     }
 
-    /// The values of one shard, by key.
+    /// Returns the values of one shard, ordered by key.
     pub fn shard_values(&self, shard: usize) -> impl Iterator<Item = &Arc<V>> {
         self.shards
             .get(shard)

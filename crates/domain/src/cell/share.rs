@@ -1,7 +1,8 @@
-//! Loading without copies: names and texts of a conversation that the state holds elsewhere too.
-//! Promise: nothing changes but where equal text is kept; a restored cell is as small as the one that
-//! was never stopped.
-//! Not here: sharing while conversations are made (`decide::intake`).
+//! Interns a conversation's strings when it is loaded from a snapshot.
+//!
+//! Equal strings are replaced by shared ones and no values change, so a restored cell uses no more
+//! memory than one that never restarted. `decide::intake` shares the same strings for new
+//! conversations.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use crate::ids::AgentId;
 use crate::plan::FloorPlan;
 
 impl State {
-    /// Lets a conversation that was read share what plan, agents and customer's entry hold: these come
-    /// before conversations in a snapshot.
+    /// Makes a loaded conversation share strings with the routing configuration, agent records and
+    /// customer record. All of these precede conversations in a snapshot.
     pub(crate) fn share(&self, conversation: &mut Conversation) {
         let at = CustomerAt::new(&conversation.account, &conversation.customer);
         if let Some(entry) = self.customers.get(&at) {

@@ -1,6 +1,7 @@
-//! Who is there for the work of each queue, counted by site and by how far the queue is widened.
-//! Promise: the counts follow agents' records in the same step; a question takes no longer where more agents work.
-//! Not here: who is free (`classes`).
+//! An index of the number of agents on duty for each queue, by site and overflow step.
+//!
+//! The counts are updated in the same step as the agent records, and query time does not grow with
+//! the number of agents. See `routing_classes` for which agents have free capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,41 +11,42 @@ use super::state::State;
 use crate::ids::{AgentId, QueueId, SiteId};
 use crate::plan::Residency;
 
-/// A queue's work after so many steps of the queue's widening, and where alone it may be served.
+/// A queue, a number of overflow steps and a residency restriction.
 type Work<'w> = (&'w QueueId, u8, &'w Residency);
 
-/// Whether an agent is there for more work.
+/// The degree to which an agent is available for more work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) enum There {
-    /// Logged out, lost or off the shift.
+    /// The agent is signed out, lost or off shift.
     #[default]
     No,
-    /// At work.
+    /// The agent is on duty.
     Present,
-    /// At work, and takes more of it, now or after the present one.
+    /// The agent is on duty and accepts work, now or after their current work.
     Serves,
 }
 
-/// As what an agent is counted.
+/// One agent's contribution to the staffing index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Counted {
     there: There,
-    /// Where the agent sits; `None` before that is known.
+    /// The agent's site, or `None` before it is first computed.
     site: Option<SiteId>,
-    /// The work that the agent may serve: the queue, and how many steps of its widening hold.
+    /// The queues and overflow steps that the agent is eligible for.
     serves: Vec<(QueueId, u8)>,
-    /// The state of `Staff` at which that was found.
+    /// The generation of the `StaffingIndex` at which `serves` was computed.
     known: Option<u64>,
-    /// The queues for which the agent had no time then.
+    /// The queues for which the agent had too little shift time left when `serves` was computed.
     too_long: Vec<QueueId>,
 }
 
-/// How many agents are there.
+/// The number of agents on duty for each queue.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Staff {
-    /// By queue, then by steps of its widening and site: those who are there, and those of them who serve; no zeros.
+    /// The number of present and ready agents, keyed by queue and then by overflow step and site.
+    /// Zero counts are omitted.
     counts: BTreeMap<QueueId, BTreeMap<(u8, SiteId), Count>>,
-    /// Counts the changes of floor plans and profiles.
+    /// A counter that increases whenever the routing configuration or agent profiles change.
     state: u64,
 }
 
@@ -54,7 +56,7 @@ struct Count {
     serves: usize,
 }
 
-/// Equal in what is counted.
+/// Compares only the counts, not the generation.
 impl PartialEq for Staff {
     fn eq(&self, other: &Self) -> bool {
         self.counts == other.counts
@@ -72,12 +74,13 @@ impl There {
 }
 
 impl Staff {
-    /// The floor plan or agents' profiles have changed: every agent is to be counted anew.
+    /// Records that the routing configuration or agent profiles changed, so that every agent is
+    /// recounted.
     pub(crate) fn plan_changed(&mut self) {
         self.state += 1;
     }
 
-    /// Changes whenever floor plans or profiles do.
+    /// Returns a counter that changes whenever the routing configuration or agent profiles do.
     pub(crate) fn state(&self) -> u64 {
         self.state
     }
@@ -127,7 +130,7 @@ impl Staff {
 }
 
 impl Counted {
-    /// Where the agent is counted.
+    /// Returns each queue, overflow step and site under which the agent is counted.
     fn places(&self) -> impl Iterator<Item = (&QueueId, u8, &SiteId)> {
         let site = self.site.iter().filter(|_| self.there != There::No);
         site.flat_map(|site| {
@@ -144,18 +147,20 @@ impl Counted {
 }
 
 impl State {
-    /// Whether anybody who may serve a queue's customers, however far it is widened, is at work where that is allowed.
+    /// Returns true if an agent at an allowed site is on duty and eligible for a queue at any
+    /// overflow step.
     pub(crate) fn is_staffed(&self, queue: &QueueId, residency: &Residency) -> bool {
         self.is_anybody_there((queue, u8::MAX, residency), There::Present, &[])
     }
 
-    /// With how many steps of a queue's widening somebody of this cell is logged in who may serve it, at a site where that
-    /// is allowed; `None` where nobody is, however far it is widened.
+    /// Returns the fewest overflow steps at which a local agent at an allowed site is signed in and
+    /// eligible for a queue, or `None` if there is no such agent at any step.
     pub fn staffed_from(&self, queue: &QueueId, residency: &Residency) -> Option<u8> {
         self.found_from(queue, residency, There::Present)
     }
 
-    /// The same for somebody who takes work, now or after other work: nobody waits for those on a break.
+    /// Like `staffed_from`, but counts only ready agents, even if busy, so that conversations do
+    /// not wait for agents on a break.
     pub fn served_from(&self, queue: &QueueId, residency: &Residency) -> Option<u8> {
         self.found_from(queue, residency, There::Serves)
     }
@@ -166,7 +171,8 @@ impl State {
         steps.find(|step| self.derived.staff.count((queue, *step, residency), there) > 0)
     }
 
-    /// Whether anybody but these is there who may serve a queue's work.
+    /// Returns true if any agent other than those in `except` is eligible for the work and has at
+    /// least the given duty level.
     pub(crate) fn is_anybody_there(
         &self,
         (queue, step, residency): Work<'_>,
@@ -188,7 +194,7 @@ impl State {
         count > left_out.count()
     }
 
-    /// Counts an agent as what the record says by now.
+    /// Updates an agent's contribution to the index from their current record.
     pub(crate) fn recount(&mut self, agent: &Agent, counted: &mut Counted) {
         let (there, state) = (There::of(agent), self.derived.staff.state);
         let is_known = there == There::No
@@ -207,7 +213,8 @@ impl State {
         self.derived.staff.put_in(counted);
     }
 
-    /// All work that an agent may serve by the plan in force.
+    /// Returns every queue and overflow step that an agent is eligible for under the active routing
+    /// configuration.
     fn served_by(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
         let queues = self.plan().into_iter().flat_map(|plan| &plan.queues);
         let served = queues.flat_map(|(queue, rules)| {

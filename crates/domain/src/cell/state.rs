@@ -1,6 +1,8 @@
-//! The state of a cell: what is stored, and what is derived from it.
-//! Promise: everything here but `derived` is in a snapshot; the same log gives the same state.
-//! Not here: changing it (`evolve`), numbers for the floor (`views`).
+//! The state of a cell: the stored records and the indexes derived from them.
+//!
+//! Everything except `indexes` is included in a snapshot, and the same log always produces the same
+//! state. See `evolve` for how the state changes and `views` for the statistics shown to
+//! supervisors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,28 +20,31 @@ use crate::ids::{
 };
 use crate::plan::{ChannelPlan, FloorPlan, QueuePlan};
 
-/// Shards of conversations and of customers: with a million of them one shard is a thousand
-/// pointers, which is what the first change after a snapshot copies.
+/// Number of shards for conversations and for customers. With a million entries, a shard holds
+/// about a thousand pointers, which the first write to it after a snapshot copies.
 pub const SHARDS: usize = 1_024;
-/// Shards of ended offers.
+/// Number of shards for ended offers.
 pub const OFFER_SHARDS: usize = 64;
-/// Plans kept because conversations name them; more, and those of the oldest name its successor.
+/// Maximum number of routing configurations retained for conversations that refer to them. Above
+/// this, conversations are repinned from the oldest to its successor.
 pub const PLANS_MAX: usize = 16;
-/// Conversations of a cell, ended ones included, until they leave for the archive: at 4 KiB each, 8 GiB.
+/// Maximum number of conversations in a cell, including ended ones that are not archived yet. At 4
+/// KiB each, this is 8 GiB.
 pub const CONVERSATIONS_MAX: u64 = 2_000_000;
 
-/// What a channel costs that no plan in the state knows any more.
+/// The settings used for a channel that the routing configuration no longer defines.
 pub(crate) const UNKNOWN_CHANNEL: ChannelPlan = ChannelPlan::WEB;
 
-/// Offers of this cell by number, then by the agent's cell: each pair of cells counts its own.
+/// The key of one of this cell's offers: its number and the agent's cell. Each pair of cells
+/// numbers offers separately.
 pub(crate) type OfferKey = (u64, CellId);
 
-/// Where an offer of this cell is found.
+/// Returns the lookup key for one of this cell's offers.
 pub(crate) fn offer_key(offer: OfferId) -> OfferKey {
     (offer.n, offer.agent_cell)
 }
 
-/// A customer's place in the shards.
+/// The key of a customer record in the sharded map.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CustomerAt {
     hash: u64,
@@ -48,7 +53,7 @@ pub struct CustomerAt {
 }
 
 impl CustomerAt {
-    /// Where the entry of this customer is.
+    /// Creates the key for a customer on a channel account.
     pub fn new(account: &AccountId, customer: &CustomerKey) -> Self {
         let seed = xxhash_rust::xxh3::xxh3_64(account.as_str().as_bytes());
         let hash = xxhash_rust::xxh3::xxh3_64_with_seed(customer.as_str().as_bytes(), seed);
@@ -72,7 +77,7 @@ impl ShardKey for LogIndex {
     }
 }
 
-/// The state.
+/// The complete state of a cell.
 #[derive(Debug, Clone)]
 pub struct State {
     pub(crate) meta: Meta,
@@ -86,7 +91,7 @@ pub struct State {
     pub(crate) derived: Derived,
 }
 
-/// Equal in what is stored; what is derived follows.
+/// Compares only the stored state, which determines the indexes.
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         self.meta == other.meta
@@ -101,7 +106,7 @@ impl PartialEq for State {
 }
 
 impl State {
-    /// The state of a cell that has applied nothing.
+    /// Creates the state of a cell that has applied no entries.
     pub fn new(cell: CellId) -> Self {
         Self {
             meta: Meta::new(cell),
@@ -116,28 +121,29 @@ impl State {
         }
     }
 
-    /// The cell's numbers.
+    /// Returns the cell metadata.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
 
-    /// Cell time.
+    /// Returns the current cell time.
     pub fn now(&self) -> CellTime {
         self.meta.now
     }
 
-    /// The plan in force.
+    /// Returns the active routing configuration, if any.
     pub fn plan(&self) -> Option<&Arc<FloorPlan>> {
         self.plans.get(&self.meta.plan)
     }
 
-    /// A plan that a conversation names; a dropped one is read as its successor.
+    /// Returns the routing configuration with this version. A dropped version resolves to its
+    /// successor.
     pub fn plan_at(&self, version: PlanVersion) -> Option<&Arc<FloorPlan>> {
         let found = self.meta.aliases.get(&version).copied().unwrap_or(version);
         self.plans.get(&found)
     }
 
-    /// A conversation.
+    /// Returns the conversation with this ID, if it is in the state.
     pub fn conversation(&self, id: ConversationId) -> Option<&Arc<Conversation>> {
         if id.cell == self.meta.cell {
             self.conversations.get(&id.index)
@@ -146,54 +152,55 @@ impl State {
         }
     }
 
-    /// The last of the conversations in which one goes on; itself where it goes on in none.
+    /// Follows a conversation's continuations and returns the last one, or the conversation itself
+    /// if it has none.
     pub fn last_of<'s>(&'s self, conversation: &'s Arc<Conversation>) -> &'s Arc<Conversation> {
         let mut found = conversation;
-        // Each step goes to a conversation that was opened later, so this ends.
+        // This terminates because a continuation is always opened later than its predecessor.
         while let Some(next) = found.continued_to.and_then(|next| self.conversation(next)) {
             found = next;
         }
         found
     }
 
-    /// All conversations, in a fixed order.
+    /// Returns all conversations in a deterministic order.
     pub fn conversations(&self) -> impl Iterator<Item = &Arc<Conversation>> {
         self.conversations
             .iter()
             .map(|(_, conversation)| conversation)
     }
 
-    /// How many parts the conversations stand in.
+    /// Returns the number of conversation shards.
     pub fn conversation_parts(&self) -> usize {
         self.conversations.shard_count()
     }
 
-    /// The conversations of one part, so that nobody needs to walk all of them at one go.
+    /// Returns the conversations of one shard, so that callers can scan the state incrementally.
     pub fn conversations_of_part(&self, part: usize) -> impl Iterator<Item = &Arc<Conversation>> {
         self.conversations.shard_values(part)
     }
 
-    /// An agent.
+    /// Returns an agent's record.
     pub fn agent(&self, name: &AgentId) -> Option<&Arc<Agent>> {
         self.agents.get(name)
     }
 
-    /// All agents, by name.
+    /// Returns all agents, ordered by ID.
     pub fn agents(&self) -> impl Iterator<Item = &Arc<Agent>> {
         self.agents.values()
     }
 
-    /// A queue's record.
+    /// Returns a queue's record.
     pub fn queue(&self, name: &QueueId) -> Option<&Arc<QueueRecord>> {
         self.queues.get(name)
     }
 
-    /// All queues, by name.
+    /// Returns all queues, ordered by ID.
     pub fn queues(&self) -> impl Iterator<Item = &Arc<QueueRecord>> {
         self.queues.values()
     }
 
-    /// A customer's entry.
+    /// Returns a customer's record.
     pub fn customer(
         &self,
         account: &AccountId,
@@ -202,7 +209,7 @@ impl State {
         self.customers.get(&CustomerAt::new(account, customer))
     }
 
-    /// An offer that has ended, if it is still remembered.
+    /// Returns an ended offer, if it is still retained.
     pub fn ended_offer(&self, offer: OfferId) -> Option<&EndedOffer> {
         self.ended_offers
             .get(offer.n as usize % OFFER_SHARDS)?
@@ -210,13 +217,14 @@ impl State {
             .filter(|ended| ended.id == offer)
     }
 
-    /// The conversation of an offer, open or ended, if it is still remembered.
+    /// Returns the conversation of an offer that is open, or ended and still retained.
     pub fn conversation_of(&self, offer: OfferId) -> Option<ConversationId> {
         let open = self.offered(offer).map(|found| found.id);
         open.or_else(|| self.ended_offer(offer).map(|ended| ended.conversation))
     }
 
-    /// The conversation of an open offer; none for an offer of another cell, whose number says nothing here.
+    /// Returns the conversation of an open offer. Returns `None` for another cell's offer, whose
+    /// number has no meaning here.
     pub fn offered(&self, offer: OfferId) -> Option<&Arc<Conversation>> {
         let offers = &self.derived.offers;
         let is_ours = offer.cell == self.meta.cell;
@@ -224,12 +232,13 @@ impl State {
         self.conversations.get(index)
     }
 
-    /// The rules of a conversation's queue, as pinned when it entered.
+    /// Returns the rules of a conversation's queue, as pinned when it entered the queue.
     pub(crate) fn rules(&self, conversation: &Conversation) -> Option<&QueuePlan> {
         self.queue_plan(conversation.pinned, &conversation.queue)
     }
 
-    /// A queue's rules in a plan, or the last known ones.
+    /// Returns a queue's rules in a routing configuration version, or its last known rules if that
+    /// version lacks the queue.
     pub(crate) fn queue_plan(&self, version: PlanVersion, queue: &QueueId) -> Option<&QueuePlan> {
         let pinned = self
             .plan_at(version)
@@ -237,40 +246,40 @@ impl State {
         pinned.or_else(|| self.queues.get(queue).map(|record| &*record.plan))
     }
 
-    /// What a channel costs, by the plan in force.
+    /// Returns a channel's settings from the active routing configuration.
     pub(crate) fn channel(&self, channel: &ChannelId) -> &ChannelPlan {
         self.plan()
             .and_then(|plan| plan.channels.get(channel))
             .unwrap_or(&UNKNOWN_CHANNEL)
     }
 
-    /// Whether a queue serves nothing at present: by the plan or by a supervisor.
+    /// Returns true if a queue is paused by the routing configuration or by a supervisor.
     pub fn is_paused(&self, queue: &QueueId) -> bool {
         let record = self.queues.get(queue);
         self.is_paused_by_plan(queue) || record.is_some_and(|record| record.paused_by().is_some())
     }
 
-    /// Whether a queue is paused and no supervisor has done it.
+    /// Returns true if a queue is paused by the routing configuration and not by a supervisor.
     pub(crate) fn is_paused_by_plan_alone(&self, queue: &QueueId) -> bool {
         let record = self.queues.get(queue);
         self.is_paused_by_plan(queue) && record.is_none_or(|record| record.paused_by().is_none())
     }
 
-    /// Whether the plan in force pauses a queue.
+    /// Returns true if the active routing configuration pauses a queue.
     pub(crate) fn is_paused_by_plan(&self, queue: &QueueId) -> bool {
         self.plan()
             .and_then(|plan| plan.queues.get(queue))
             .is_some_and(|plan| plan.paused)
     }
 
-    /// The record of a queue, to be changed.
+    /// Returns a queue's record mutably.
     pub(crate) fn queue_mut(&mut self, queue: &QueueId) -> Option<&mut QueueRecord> {
         Arc::make_mut(&mut self.queues)
             .get_mut(queue)
             .map(Arc::make_mut)
     }
 
-    /// The record of an agent, to be changed in what nothing is derived from.
+    /// Returns an agent's record mutably. Use this only for fields that no index depends on.
     pub(crate) fn agent_mut(&mut self, agent: &AgentId) -> Option<&mut Agent> {
         Arc::make_mut(&mut self.agents)
             .get_mut(agent)

@@ -1,13 +1,15 @@
-//! What a conversation's customer and agents read: the items of its transcript, and notes.
-//! Promise: an item never changes; items carry a gapless sequence, notes a count of their own.
-//! Not here: who may add one (`decide`).
+//! The content of a conversation: transcript items and internal notes.
+//!
+//! An item never changes once it is added. Items have gapless sequence numbers, and notes are
+//! numbered separately. `decide` controls who may add them.
 
 use std::sync::Arc;
 
 use super::command::Instance;
 use crate::ids::{AgentId, Body, CellTime, ConversationId, QueueId, RequestId, Sequence, StaffId};
 
-/// Who wrote or did something, without what fenced it.
+/// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
+/// tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Author {
     /// The conversation's customer.
@@ -18,113 +20,113 @@ pub enum Author {
     Bot,
     /// A supervisor or operator.
     Staff(StaffId),
-    /// The machine itself, by a deadline or a policy.
+    /// The system, acting on a deadline or a policy.
     Machine,
 }
 
-/// A message of the transcript.
+/// A message in a transcript.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// The message's id: the request id that brought it.
+    /// The ID of the message, which is the ID of the request that sent it.
     pub id: RequestId,
-    /// Who wrote it.
+    /// The author of the message.
     pub author: Author,
-    /// The message.
+    /// The message content.
     pub body: Body,
-    /// When the client says that it was written, Unix milliseconds, 0 for unknown.
+    /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
-    /// Which client made it.
+    /// The client device that sent the message.
     pub instance: Option<Box<Instance>>,
 }
 
-/// Why a conversation went back to a line.
+/// The reason that a conversation returned to its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequeueReason {
-    /// Its agent was out of reach for too long.
+    /// The agent was unreachable for too long.
     AgentLost,
-    /// Its agent logged out.
+    /// The agent signed out.
     AgentLeft,
-    /// Its agent gave no first reply in time.
+    /// The agent did not send a first reply in time.
     NoFirstReply,
-    /// The customer wrote to a held conversation and the agent had no free units.
+    /// The customer wrote to a conversation on hold, and the agent had no free capacity.
     AgentBusy,
-    /// It was set aside after a defect.
+    /// The conversation was quarantined after a defect.
     Quarantined,
-    /// A supervisor took it from its agent.
+    /// A supervisor took the conversation from its agent.
     BySupervisor,
 }
 
-/// Why a conversation is on hold.
+/// The reason that a conversation is on hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HoldReason {
-    /// The agent put it there.
+    /// The agent put the conversation on hold.
     ByAgent,
-    /// The customer was silent.
+    /// The customer was idle for too long.
     CustomerSilent,
-    /// It waits for its agent, who is out of reach.
+    /// The conversation is waiting for its agent, who is unreachable.
     AgentLost,
 }
 
-/// Which text of the floor plan a notice shows.
+/// Identifies the text from the routing configuration that a notice shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoticeKind {
     /// The queue's greeting.
     Greeting,
-    /// Nobody who could serve is logged in.
+    /// The notice that no eligible agent is signed in.
     NobodyStaffed,
 }
 
-/// What an item says. All of it may be shown to the customer, but for a reason to close.
+/// The content of a transcript item. The customer may see everything except the reason for closing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ItemKind {
-    /// Somebody wrote.
+    /// A participant sent a message.
     Message(Message),
-    /// An agent has taken the conversation.
+    /// An agent accepted the conversation.
     Joined {
-        /// Who.
+        /// The ID of the agent.
         agent: AgentId,
-        /// The name that customers see.
+        /// The agent's name as shown to customers.
         display_name: Arc<str>,
     },
-    /// It waits in its line again, with its age.
+    /// The conversation returned to its queue and kept its accumulated wait time.
     Requeued {
-        /// Why.
+        /// The reason for requeuing.
         reason: RequeueReason,
     },
-    /// It was put on hold.
+    /// The conversation was put on hold.
     Held {
-        /// Why.
+        /// The reason for the hold.
         reason: HoldReason,
     },
-    /// It was taken up again.
+    /// The conversation was resumed from hold.
     Resumed,
-    /// It was passed on to another line.
+    /// The conversation was transferred to another queue.
     TransferredToQueue {
-        /// The line.
+        /// The target queue.
         queue: QueueId,
     },
-    /// It was passed on to another agent.
+    /// The conversation was transferred to another agent.
     TransferredToAgent {
-        /// Who.
+        /// The target agent.
         agent: AgentId,
     },
-    /// It goes on in another conversation, because this one is full.
+    /// The conversation became full and was continued in another.
     Continued {
-        /// The other one.
+        /// The conversation that continues this one.
         to: ConversationId,
     },
-    /// A text of the floor plan.
+    /// An automatic message from the routing configuration.
     Notice {
-        /// Which.
+        /// The kind of notice.
         kind: NoticeKind,
-        /// What the customer reads.
+        /// The text shown to the customer.
         text: Arc<str>,
     },
-    /// It has ended for the customer.
+    /// The conversation ended for the customer.
     Closed {
-        /// Who ended it.
+        /// The party that ended the conversation.
         by: Author,
-        /// Why, in the words of who ended it; for our side alone, at most 1 KiB.
+        /// The reason given for closing, at most 1 KiB. Never shown to the customer.
         reason: Option<Box<str>>,
     },
 }
@@ -132,18 +134,18 @@ pub enum ItemKind {
 /// One item of a transcript.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
-    /// Its place, from 1, without gaps.
+    /// The item's sequence number, starting at 1 with no gaps.
     pub sequence: Sequence,
-    /// When it was stored, cell time.
+    /// When the item was stored, in cell time.
     pub at: CellTime,
-    /// When it was stored, the leader's wall clock in Unix milliseconds, for display.
+    /// When the item was stored, on the leader's wall clock in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// What it says.
+    /// The content of the item.
     pub kind: ItemKind,
 }
 
 impl Item {
-    /// The message, if the item is one.
+    /// Returns the message, if this item is one.
     pub fn message(&self) -> Option<&Message> {
         match &self.kind {
             ItemKind::Message(message) => Some(message),
@@ -152,19 +154,20 @@ impl Item {
     }
 }
 
-/// A remark that customers never see, beside the transcript.
+/// An internal note, which is stored separately from the transcript and never shown to customers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemarkItem {
-    /// Counts the conversation's remarks from 1, without gaps.
+    /// The note's number within the conversation, starting at 1 with no gaps.
     pub number: u64,
-    /// The last item of the transcript when it was made, 0 for none.
+    /// The sequence number of the last transcript item when the note was added, or 0 if there was
+    /// none.
     pub after: Sequence,
-    /// When it was stored, cell time.
+    /// When the note was stored, in cell time.
     pub at: CellTime,
-    /// When it was stored, the leader's wall clock in Unix milliseconds.
+    /// When the note was stored, on the leader's wall clock in Unix milliseconds.
     pub wall_ms: u64,
-    /// Who wrote it; never the customer.
+    /// The author of the note. Never the customer.
     pub author: Author,
-    /// The remark.
+    /// The note content.
     pub body: Body,
 }

@@ -1,52 +1,58 @@
-//! Machine versions: since when a command exists, and what stops a replica that does not know it.
-//! Promise: what an entry needs is read from the entry and the state alone, on every replica alike.
-//! Not here: when the version is raised (`conversation`), the stored form (`wire`).
+//! Machine versions: the version that introduced each command, and the check that halts a replica
+//! that cannot apply one.
 //!
-//! An older program must never guess at an entry, and a change of behaviour must fall on one log
-//! index. So a new command, or a decision that falls otherwise than before, gets the next version;
-//! the leader raises the version in force by an entry once every voter's program knows it, and
-//! before that it does not propose what needs it. One number says what a program knows: a new command of the control
-//! group gets the next version as well (`control::version`).
+//! An older binary must never guess what an entry means, and a behavior change must take effect at
+//! the same log index on every replica. A new command or a changed decision therefore gets the next
+//! version. The leader raises the active version with a log entry once every voter's binary
+//! supports it, and proposes nothing that needs the version before then. One number describes what
+//! a binary supports, so a new control group command also gets the next version
+//! (`topology::version`).
 //!
-//! Versions count from the first release: until there is one, decisions change without a version, and
-//! a data directory of an earlier state of the source is not to be opened by a later one.
+//! The version that an entry needs depends only on the entry and the state, so all replicas agree
+//! on it. The `actors` crate decides when to raise the version, and `codec` defines the stored
+//! format.
+//!
+//! Versioning starts with the first release. Until then, decisions may change without a new
+//! version, and a data directory must not be opened by a later build.
 
 use super::Cell;
 use super::command::Command;
 use super::state::State;
 use crate::ids::MachineVersion;
 
-/// The version in which every cell begins.
+/// The version that every cell starts with.
 pub const FIRST_VERSION: MachineVersion = MachineVersion(1);
-/// Since this version a cell knows its buckets.
+/// The version from which a cell tracks the buckets that it owns.
 pub const BUCKETS_SINCE: MachineVersion = MachineVersion(2);
-/// Since this version the machine's chain goes on with each entry, and there are checkpoints.
+/// The version from which each entry advances the state machine's hash chain and checkpoints are
+/// recorded.
 pub const CHAIN_SINCE: MachineVersion = MachineVersion(3);
-/// Since this version cells share work.
+/// The version that introduced cross-cell routing.
 pub const CLAIMS_SINCE: MachineVersion = MachineVersion(4);
-/// Since this version customers and agents may change their cell.
+/// The version from which customers and agents can migrate between cells.
 pub const MOVES_SINCE: MachineVersion = MachineVersion(5);
-/// Since this version first words lead a customer who comes back to the agent who knows that customer, and nothing waits for or
-/// goes back to an agent who sits where the customer may not be served by now.
+/// The version from which classifying a first message also applies last-agent routing. From this
+/// version, a conversation also never waits for or returns to an agent whose site may no longer
+/// serve the customer.
 pub const RETURNS_SINCE: MachineVersion = MachineVersion(6);
-/// Since this version outsourcers whom one contract binds change their cell together.
+/// The version from which outsourced agents under one contract migrate between cells together.
 pub const CONTRACTS_SINCE: MachineVersion = MachineVersion(7);
-/// The newest version that this program knows.
+/// The newest version that this binary supports.
 pub const NEWEST_VERSION: MachineVersion = CONTRACTS_SINCE;
 
-/// A command that is newer than the version in force: it is not to be proposed, and where it was, no
-/// replica goes on.
+/// The error for a command that is newer than the active machine version. Such a command must not
+/// be proposed, and halts every replica if it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it needs machine version {needs}, and {in_force} is in force")]
+#[error("the command requires machine version {needs}, but version {in_force} is active")]
 pub struct TooNew {
-    /// The version since which the command exists.
+    /// The version that introduced the command.
     pub needs: MachineVersion,
-    /// The version in force.
+    /// The active version.
     pub in_force: MachineVersion,
 }
 
 impl Command {
-    /// The version that must be in force when it is proposed.
+    /// Returns the machine version that must be active before this command is proposed.
     pub fn since(&self) -> MachineVersion {
         match self {
             Self::HoldBuckets(_) => BUCKETS_SINCE,
@@ -63,7 +69,9 @@ impl Command {
         }
     }
 
-    /// The version that a program must know to read it: a raise is proposed under the version before.
+    /// Returns the machine version that a binary must support to read this command. This differs
+    /// from `required_version` only for `RaiseVersion`, which is proposed under the previous
+    /// version.
     pub fn readable_since(&self) -> MachineVersion {
         match self {
             Self::RaiseVersion(version) => self.since().max(*version),
@@ -73,22 +81,22 @@ impl Command {
 }
 
 impl State {
-    /// Whether rules hold that came with a machine version.
+    /// Returns true if the active machine version is at least `version`.
     pub(super) fn is_since(&self, version: MachineVersion) -> bool {
         self.meta.version >= version
     }
 }
 
 impl Cell {
-    /// The machine version in force.
+    /// Returns the active machine version.
     pub fn version(&self) -> MachineVersion {
         self.state().meta().version
     }
 
-    /// Whether a command may be proposed and applied under the version in force.
+    /// Checks that a command may be proposed and applied under the active machine version.
     ///
     /// # Errors
-    /// Says which version it needs.
+    /// Returns `CommandTooNew` with the required version.
     pub fn check_version(&self, command: &Command) -> Result<(), TooNew> {
         let (needs, in_force) = (command.since(), self.version());
         if needs <= in_force {

@@ -1,6 +1,7 @@
-//! What is shown of a cell: queues, lines, agents, the next deadline.
-//! Promise: reads the state at its applied index and changes nothing.
-//! Not here: stored or wire forms.
+//! Read-only views of a cell: queue statistics, queue positions, agents and the next deadline.
+//!
+//! Views reflect the state at its last applied log index. The `codec` crate defines the stored and
+//! wire formats.
 
 use std::collections::BTreeMap;
 
@@ -16,87 +17,90 @@ use super::service_level::share_bp;
 use super::state::State;
 use crate::ids::{AgentId, CellTime, ConversationId, LogIndex, QueueId, SiteId};
 
-/// Conversations after which their mean says something.
+/// Minimum number of handled conversations before the average handle time is meaningful.
 const HANDLED_MIN: u64 = 10;
 
-/// A queue at one moment.
+/// A point-in-time view of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueView {
-    /// The name.
+    /// The ID of the queue.
     pub queue: QueueId,
-    /// The newest plan lacks it.
+    /// Whether the queue was removed from the routing configuration.
     pub retired: bool,
-    /// Serves nothing at present.
+    /// Whether the queue is paused, by a supervisor or by the routing configuration.
     pub paused: bool,
-    /// The floor plan pauses it.
+    /// Whether the routing configuration pauses the queue.
     pub paused_by_plan: bool,
-    /// The last supervisor's act: who paused it, or let it go on.
+    /// The last supervisor action that paused or resumed the queue.
     pub steered: Option<Steered>,
-    /// What it holds, per site.
+    /// The current conversation counts for each customer site.
     pub gauges: BTreeMap<SiteId, Gauges>,
-    /// What has happened, per site.
+    /// The lifetime counters for each customer site.
     pub totals: BTreeMap<SiteId, Totals>,
-    /// What has happened within the last half hour, per site.
+    /// The counters for the last half hour, for each customer site.
     pub recent: BTreeMap<SiteId, Totals>,
-    /// The longest that anybody in the line has waited in this queue, in milliseconds. After a
-    /// transfer it is not that of the first, who came with the age of another queue.
+    /// The longest current wait in this queue, in milliseconds. This is not always the wait of the
+    /// first conversation, because a transferred conversation keeps its age from the previous
+    /// queue.
     pub longest_wait_ms: u64,
-    /// The service level by the queue's definition, in basis points; `None` before the first sample.
+    /// The service level under the queue's definition, in basis points, or `None` before the first
+    /// sample.
     pub service_level_bp: Option<u32>,
-    /// Logged-in agents who may serve it and whose clients are not lost.
+    /// The number of signed-in, eligible agents whose clients are not lost.
     pub staffed: u32,
-    /// Those among them who are free for at least one of its channels.
+    /// The number of staffed agents who are available on at least one channel.
     pub free: u32,
-    /// Who is there for it, however far it must be widened for them.
+    /// The signed-in agents who are eligible at any overflow step, by availability.
     pub crew: Crew,
-    /// Agents' states stand still, because too many offers lapsed.
+    /// When the current spike of expired offers started. Missed offers do not penalize agents
+    /// during a spike.
     pub spike_since: Option<CellTime>,
 }
 
-/// An agent at one moment.
+/// A point-in-time view of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentView<'a> {
-    /// The record.
+    /// The agent's record.
     pub agent: &'a Agent,
-    /// Units and conversations in use.
+    /// The capacity units and conversations in use.
     pub load: Load,
-    /// Conversations offered to or owned by the agent.
+    /// The conversations that are offered to or owned by the agent.
     pub conversations: Vec<ConversationId>,
-    /// Conversations of other cells that are offered to or owned by the agent and take units.
+    /// The number of conversations of other cells that use the agent's capacity.
     pub elsewhere: usize,
-    /// Conversations that wait for this agent alone.
+    /// The conversations in the agent's personal queue.
     pub own_line: Vec<ConversationId>,
 }
 
 impl Cell {
-    /// The earliest time at which a `Tick` finds something to do.
+    /// Returns the earliest time at which a `Tick` has a deadline to fire.
     pub fn next_deadline(&self) -> Option<CellTime> {
         self.state().first_deadline().map(|(at, _)| at)
     }
 
-    /// Whether `MatchMore` has something to do.
+    /// Returns true if `MatchMore` has work to do.
     pub fn more_due(&self) -> bool {
         self.state().meta.more_due
     }
 
-    /// Cell time.
+    /// Returns the current cell time.
     pub fn now(&self) -> CellTime {
         self.state().meta.now
     }
 
-    /// The last entry applied.
+    /// Returns the index of the last applied log entry.
     pub fn applied(&self) -> LogIndex {
         self.state().meta.applied
     }
 
-    /// A conversation.
+    /// Returns the conversation with this ID, if it is in the state.
     pub fn conversation(&self, id: ConversationId) -> Option<&std::sync::Arc<Conversation>> {
         self.state().conversation(id)
     }
 }
 
 impl State {
-    /// A queue's line from its head.
+    /// Returns the conversations waiting in a queue, in service order.
     pub fn line(&self, queue: &QueueId) -> impl Iterator<Item = ConversationId> {
         let cell = self.meta.cell;
         let line = self
@@ -111,7 +115,7 @@ impl State {
         })
     }
 
-    /// How many wait in a queue.
+    /// Returns the number of conversations waiting in a queue.
     pub fn waiting(&self, queue: &QueueId) -> u64 {
         self.derived
             .queues
@@ -119,7 +123,7 @@ impl State {
             .map_or(0, |index| index.line.len() as u64)
     }
 
-    /// How long all who wait in a queue have waited there, added up, in milliseconds.
+    /// Returns the sum of the current waits of all conversations in a queue, in milliseconds.
     pub fn waited_by_all_ms(&self, queue: &QueueId, now: CellTime) -> u64 {
         let index = self.derived.queues.get(queue);
         index.map_or(0, |index| {
@@ -130,7 +134,7 @@ impl State {
         })
     }
 
-    /// A waiting conversation's place in its queue's line, from 1.
+    /// Returns a waiting conversation's queue position, starting at 1.
     pub fn position(&self, id: ConversationId) -> Option<u64> {
         let conversation = self.conversation(id)?;
         let line = &self.derived.queues.get(&conversation.queue)?.line;
@@ -139,13 +143,13 @@ impl State {
             .then(|| line.range(..key).count() as u64 + 1)
     }
 
-    /// A queue's numbers at a time that no entry needs to have brought.
+    /// Returns the view of a queue at time `now`, which may be later than the last log entry.
     pub fn queue_view(&self, name: &QueueId, now: CellTime) -> Option<QueueView> {
         let record = self.queues.get(name)?;
         Some(self.view_of(record, &self.hands(), now))
     }
 
-    /// The same of all queues, by name.
+    /// Returns the views of all queues, ordered by ID.
     pub fn queue_views(&self, now: CellTime) -> impl Iterator<Item = QueueView> {
         let hands = self.hands();
         let queues = self.queues.values();
@@ -175,25 +179,27 @@ impl State {
         }
     }
 
-    /// What a queue holds at present, per site of the customer.
+    /// Returns a queue's current conversation counts for each customer site.
     pub fn gauges(&self, queue: &QueueId) -> impl Iterator<Item = (&SiteId, &Gauges)> {
         let index = self.derived.queues.get(queue);
         index.into_iter().flat_map(|index| &index.gauges)
     }
 
-    /// Since when somebody has waited longest in a queue; `None` while its line is empty.
+    /// Returns when the longest-waiting conversation entered a queue, or `None` if the queue is
+    /// empty.
     pub fn waiting_since(&self, queue: &QueueId) -> Option<CellTime> {
         let index = self.derived.queues.get(queue)?;
         index.entered.first().map(|(since, _)| *since)
     }
 
-    /// Whether too many offers of a queue have lapsed within the last minute.
+    /// Returns true if too many of a queue's offers expired in the last minute.
     pub(crate) fn is_spiking(&self, record: &QueueRecord) -> bool {
         let (ended, lapsed) = record.last_minute(self.meta.now);
         self.is_spike(ended, lapsed)
     }
 
-    /// Whether so many lapsed offers among so many are too many, by the plan in force.
+    /// Returns true if `expired` out of `ended` offers exceeds the spike threshold of the active
+    /// routing configuration.
     pub(crate) fn is_spike(&self, ended: u32, lapsed: u32) -> bool {
         let Some(policy) = self.plan().map(|plan| &plan.policy) else {
             return false;
@@ -202,7 +208,7 @@ impl State {
         lapsed >= policy.expiry_spike_min && u64::from(lapsed) * 1_000 > most
     }
 
-    /// A queue's counters over all sites.
+    /// Returns a queue's lifetime counters, summed over all sites.
     pub fn totals(&self, name: &QueueId) -> Totals {
         let sites = self
             .queues
@@ -212,8 +218,8 @@ impl State {
         sites.fold(Totals::default(), |sum, site| sum.plus(site))
     }
 
-    /// How long an agent works on a conversation of some queues, milliseconds: the mean of all that agents were done with;
-    /// `None` before there are some.
+    /// Returns the average handle time (AHT) over the given queues, in milliseconds, or `None` if
+    /// there are too few samples.
     pub fn mean_work_ms<'q>(&self, queues: impl IntoIterator<Item = &'q QueueId>) -> Option<u64> {
         let (mut worked_on, mut handle_ms) = (0_u64, 0_u64);
         for queue in queues {
@@ -224,7 +230,7 @@ impl State {
         (worked_on >= HANDLED_MIN).then(|| handle_ms / worked_on)
     }
 
-    /// Whether somebody who may serve a queue is there and takes work, busy or not.
+    /// Returns true if an eligible agent for a queue is on duty, connected and ready, even if busy.
     pub fn is_attended(&self, queue: &QueueId) -> bool {
         let Some(record) = self.queues.get(queue) else {
             return false;
@@ -237,13 +243,13 @@ impl State {
         })
     }
 
-    /// Units of an agent that are in use.
+    /// Returns the number of capacity units that an agent has in use.
     pub fn units_used(&self, name: &AgentId) -> u32 {
         let index = self.derived.agents.get(name);
         index.map_or(0, |index| index.load.used)
     }
 
-    /// An agent's numbers.
+    /// Returns the view of an agent, or `None` if the agent is unknown to this cell.
     pub fn agent_view(&self, name: &AgentId) -> Option<AgentView<'_>> {
         let agent = self.agents.get(name)?;
         let nothing = AgentIndex::default();
@@ -273,8 +279,10 @@ impl State {
         })
     }
 
-    /// How long an agent may be silent before the leader proposes Lost: the shortest of the
-    /// conversations that the agent owns, of whichever cell, or the floor's own time.
+    /// Returns how many milliseconds an agent may be silent before the leader marks them as lost.
+    ///
+    /// This is the shortest timeout among the queues of the agent's conversations in any cell, or
+    /// the default timeout if they have none.
     pub fn lost_after_ms(&self, name: &AgentId) -> u64 {
         let floor = self.plan().map_or(60_000, |plan| plan.policy.lost_ms);
         let index = self.derived.agents.get(name).into_iter();
@@ -291,7 +299,7 @@ impl State {
 }
 
 impl Totals {
-    /// Both together.
+    /// Returns the sum of two sets of counters.
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         Self {

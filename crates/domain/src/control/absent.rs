@@ -1,6 +1,9 @@
-//! Nodes that are not there: silent, or kept empty by an operator, for so long that others of their sites vote instead.
-//! Promise: pure; a restart moves no vote, and what comes and goes gets none back.
-//! Not here: asking who hears whom (`node`), who votes instead (`placement`).
+//! Absence tracking: detects nodes that have been unreachable or drained for so long that other
+//! nodes of their site should vote instead.
+//!
+//! The logic is pure. The delays ensure that a restart moves no vote and that a flapping node does
+//! not regain its vote. The `control-plane` crate collects the reachability data, and `placement`
+//! chooses the replacement voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,44 +13,52 @@ use super::sites::{GIVEN_UP_AFTER_MS, Heard, judge};
 use super::state::{ControlParts, Node};
 use crate::ids::NodeId;
 
-/// A node must have been away for this long before others vote instead, in milliseconds: as long as a site.
+/// How long a node must be unreachable or drained before its votes move to other nodes, in
+/// milliseconds. Sites use the same threshold.
 pub const ABSENT_AFTER_MS: u64 = GIVEN_UP_AFTER_MS;
-/// It must have been back for this long before it may vote again, in milliseconds: while nodes are upgraded one after the
-/// other, votes that were taken away stay away.
+/// How long an absent node must be available again before it may vote, in milliseconds. The delay
+/// keeps votes from moving back and forth during a rolling upgrade.
 pub const PRESENT_AFTER_MS: u64 = 600_000;
 
 impl Node {
-    /// Whether it stays and may be given a vote.
+    /// Returns true if the node is an active member and is not absent, so that it may be made a
+    /// voter.
     pub fn is_there(&self) -> bool {
         self.stays() && !self.absent
     }
 }
 
-/// Nodes that no other site hears; `None` where no majority of the sites says.
+/// Returns the active nodes that no other site can reach, or `None` unless a majority of sites
+/// reported.
 pub fn silent(parts: &ControlParts, heard: &Heard) -> Option<BTreeSet<NodeId>> {
     judge(parts, heard)?;
     let staying = parts.living_nodes().filter(|(_, node)| node.stays());
     let silent = staying.filter(|(id, node)| {
         let others = heard.iter().filter(|(from, _)| **from != node.site);
         let hear_it: Vec<bool> = others.map(|(_, hears)| hears.contains(id)).collect();
-        // A site alone has nobody who could miss its nodes.
+        // If no other site reported, nothing shows that the node is unreachable.
         !hear_it.is_empty() && !hear_it.contains(&true)
     });
     Some(silent.map(|(id, _)| id).collect())
 }
 
-/// Finds nodes that have been away, or back, for long enough.
+/// Debounces node availability: reports a node once it has been unavailable, or available again,
+/// for long enough.
 #[derive(Debug, Default)]
 pub struct Attendance {
-    /// Nodes that are not as declared, and since when.
+    /// The nodes whose observed availability differs from the recorded one, and when that was first
+    /// seen.
     since: BTreeMap<NodeId, u64>,
-    /// Nodes that an operator wants empty, and since when: they lead and serve clients until those have been sent elsewhere.
+    /// The drained nodes, and when the drain was first seen. They keep leading and serving until
+    /// their clients have been moved to other nodes.
     drained: BTreeMap<NodeId, u64>,
 }
 
 impl Attendance {
-    /// Nodes that are to be declared, and whether they are absent. Without a judgement, and under another leader, the time
-    /// begins anew. `now_ms` never goes back.
+    /// Returns the nodes whose `absent` flag should change now, each with the new value.
+    ///
+    /// The timers restart when `unreachable_nodes` is `None` and after a leader change. `now_ms` must be
+    /// monotonic.
     pub fn due(
         &mut self,
         parts: &ControlParts,
@@ -66,7 +77,7 @@ impl Attendance {
         let is_empty = |id: NodeId, node: &Node| {
             let within_ms = parts.emptied_within_ms(id).unwrap_or(0);
             let since = self.drained.get(&id);
-            // What was declared under another leader stands.
+            // A drained node that a previous leader declared absent stays absent.
             since.is_some_and(|since| node.absent || now_ms.saturating_sub(*since) >= within_ms)
         };
         let staying = parts.living_nodes().filter(|(_, node)| node.stays());

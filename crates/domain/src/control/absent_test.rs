@@ -1,4 +1,4 @@
-//! Claims about nodes that are away for long, and who votes instead.
+//! Tests for absent nodes and for the voters that replace them.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ const FRA_2: NodeId = NodeId(4);
 const SHA_2: NodeId = NodeId(5);
 const IAD_2: NodeId = NodeId(6);
 
-/// Two nodes at the first two sites, one at the third, and a cell at home at `fra` in which all of them vote.
+/// Builds a cluster with two nodes at `fra`, two at `sha` and one at `iad`. All five vote in a cell
+/// whose home site is `fra`.
 fn five_votes() -> Bench {
     let mut bench = Bench::with_cell();
     bench.join_again("fra");
@@ -36,7 +37,7 @@ fn wanted(bench: &Bench) -> BTreeSet<NodeId> {
 }
 
 #[test]
-fn without_a_second_voter_each_site_has_one_vote_until_two_sites_have_two_nodes_again() {
+fn absent_secondary_voter_shrinks_cell_to_three_voters_until_it_returns() {
     let mut bench = five_votes();
     declare(&mut bench, FRA_2, true);
     assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD]));
@@ -49,7 +50,7 @@ fn without_a_second_voter_each_site_has_one_vote_until_two_sites_have_two_nodes_
 }
 
 #[test]
-fn the_second_voter_of_a_site_has_the_vote_of_the_first_that_is_absent_and_keeps_it() {
+fn secondary_voter_replaces_absent_primary_and_stays_primary() {
     let mut bench = five_votes();
     declare(&mut bench, FRA, true);
     assert_eq!(wanted(&bench), BTreeSet::from([SHA, IAD, FRA_2]));
@@ -62,12 +63,12 @@ fn the_second_voter_of_a_site_has_the_vote_of_the_first_that_is_absent_and_keeps
         BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2])
     );
     let members = &bench.control.parts().cells[&FIRST_CELL].members;
-    assert_eq!(members[&site("fra")], FRA_2, "no replica moves for that");
+    assert_eq!(members[&site("fra")], FRA_2, "the returning node does not become the primary again");
     assert_eq!(control(&bench), FRA);
 }
 
 #[test]
-fn a_member_whose_site_has_nobody_else_keeps_its_vote() {
+fn absent_voter_keeps_vote_if_site_has_no_other_node() {
     let mut bench = five_votes();
     declare(&mut bench, IAD, true);
     assert_eq!(
@@ -77,7 +78,7 @@ fn a_member_whose_site_has_nobody_else_keeps_its_vote() {
 }
 
 #[test]
-fn the_vote_of_a_node_that_leaves_does_not_wait_for_one_that_is_absent_where_another_is_there() {
+fn decommission_prefers_available_node_over_absent_successor() {
     let (sha_2, lon) = (NodeId(4), NodeId(5));
     for successor in [None, Some(sha_2)] {
         let mut bench = Bench::with_cell();
@@ -88,17 +89,17 @@ fn the_vote_of_a_node_that_leaves_does_not_wait_for_one_that_is_absent_where_ano
             node: SHA,
             successor,
         });
-        bench.ask(retired).expect("its neighbour follows");
+        bench.ask(retired).expect("the other node of the site can take over");
         declare(&mut bench, sha_2, true);
         let waits = BTreeSet::from([FRA, IAD, sha_2]);
-        assert_eq!(wanted(&bench), waits, "there is nobody else");
+        assert_eq!(wanted(&bench), waits, "there is no other candidate");
         bench.join_site("lon");
         assert_eq!(wanted(&bench), BTreeSet::from([FRA, IAD, lon]));
     }
 }
 
 #[test]
-fn no_vote_moves_within_a_site_that_is_down_while_its_nodes_are_declared_absent() {
+fn votes_do_not_move_within_a_down_site() {
     let mut bench = five_votes();
     let (site, state) = (site("fra"), SiteState::Down);
     let declared = ControlCommand::DeclareSite { site, state };
@@ -112,8 +113,8 @@ fn no_vote_moves_within_a_site_that_is_down_while_its_nodes_are_declared_absent(
     assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD]));
 }
 
-/// How many more nodes may be lost while most of these voters are there, and whether any one site may; `None` where most are
-/// not.
+/// Returns how many more nodes these voters can lose without losing quorum, and whether they can
+/// lose any one site. Returns `None` if there is no quorum.
 fn survives(bench: &Bench, voters: &BTreeSet<NodeId>, absent: &[NodeId]) -> Option<(usize, bool)> {
     let nodes = &bench.control.parts().nodes;
     let there = voters.iter().filter(|id| !absent.contains(id));
@@ -125,7 +126,7 @@ fn survives(bench: &Bench, voters: &BTreeSet<NodeId>, absent: &[NodeId]) -> Opti
 }
 
 #[test]
-fn whoever_is_absent_the_votes_survive_at_least_what_one_vote_at_each_site_would() {
+fn fault_tolerance_is_never_below_one_voter_per_site() {
     for which in 0..64_u64 {
         let mut bench = five_votes();
         bench.join_again("iad");
@@ -147,7 +148,7 @@ fn whoever_is_absent_the_votes_survive_at_least_what_one_vote_at_each_site_would
 }
 
 #[test]
-fn a_node_is_absent_after_ten_minutes_away_and_there_after_ten_minutes_back() {
+fn absence_and_return_each_take_ten_minutes() {
     assert_eq!((ABSENT_AFTER_MS, PRESENT_AFTER_MS), (600_000, 600_000));
     let mut bench = five_votes();
     let mut attendance = Attendance::default();
@@ -157,7 +158,7 @@ fn a_node_is_absent_after_ten_minutes_away_and_there_after_ten_minutes_back() {
     };
     assert_eq!(look(&bench, &away, 0), []);
     assert_eq!(look(&bench, &away, 599_999), []);
-    assert_eq!(look(&bench, &nobody, 600_000), [], "it was upgraded");
+    assert_eq!(look(&bench, &nobody, 600_000), [], "it only restarted for an upgrade");
     assert_eq!(look(&bench, &away, 600_001), []);
     assert_eq!(look(&bench, &away, 1_200_001), [(SHA_2, true)]);
     declare(&mut bench, SHA_2, true);
@@ -167,7 +168,7 @@ fn a_node_is_absent_after_ten_minutes_away_and_there_after_ten_minutes_back() {
     assert_eq!(look(&bench, &nobody, 1_900_000), [(SHA_2, false)]);
 }
 
-/// Five votes, of which the second one at home is to be empty within a time.
+/// Builds the five-voter cluster and drains the secondary voter of the home site over `spread_ms`.
 fn emptied_within(spread_ms: u64) -> Bench {
     let mut bench = five_votes();
     let drain = ControlCommand::Drain(Drain {
@@ -177,12 +178,12 @@ fn emptied_within(spread_ms: u64) -> Bench {
         reason: "new disks".to_owned(),
         spread_ms,
     });
-    bench.ask(drain).expect("others lead");
+    bench.ask(drain).expect("other nodes can lead");
     bench
 }
 
 #[test]
-fn a_node_that_is_emptied_slowly_is_there_until_its_clients_are_elsewhere() {
+fn absence_timer_starts_after_gradual_drain_completes() {
     const HOUR_MS: u64 = 3_600_000;
     let (mut bench, nobody) = (emptied_within(HOUR_MS), BTreeSet::new());
     let mut attendance = Attendance::default();
@@ -195,23 +196,23 @@ fn a_node_that_is_emptied_slowly_is_there_until_its_clients_are_elsewhere() {
     let mut under_another_leader = Attendance::default();
     for later in [0, PRESENT_AFTER_MS] {
         let due = under_another_leader.due(bench.control.parts(), Some(&nobody), later);
-        assert_eq!(due, [], "it is still to be empty");
+        assert_eq!(due, [], "the node is still drained");
     }
 }
 
 #[test]
-fn a_node_that_is_kept_empty_is_away_though_it_is_heard() {
+fn drained_node_becomes_absent_even_if_reachable() {
     let bench = emptied_within(0);
     let (parts, nobody) = (bench.control.parts(), BTreeSet::new());
     let mut attendance = Attendance::default();
     assert_eq!(attendance.due(parts, Some(&nobody), 0), []);
-    assert_eq!(attendance.due(parts, None, 1), [], "nobody can say");
+    assert_eq!(attendance.due(parts, None, 1), [], "there is no reachability data");
     assert_eq!(attendance.due(parts, Some(&nobody), 2), []);
     let due = attendance.due(parts, Some(&nobody), 2 + ABSENT_AFTER_MS);
     assert_eq!(due, [(FRA_2, true)]);
 }
 
-/// Whom nobody elsewhere hears, by what each site hears.
+/// Returns the nodes that no other site reaches, given the nodes that each site reaches.
 fn found(rows: &[(&str, &[NodeId])]) -> Option<BTreeSet<NodeId>> {
     let rows = rows.iter();
     let rows = rows.map(|(from, nodes)| (site(from), nodes.iter().copied().collect()));
@@ -220,7 +221,7 @@ fn found(rows: &[(&str, &[NodeId])]) -> Option<BTreeSet<NodeId>> {
 }
 
 #[test]
-fn a_node_is_silent_that_no_other_site_hears_and_a_minority_judges_nobody() {
+fn node_is_unreachable_only_if_majority_reports_and_no_other_site_reaches_it() {
     let (all, but_one) = ([FRA, SHA, IAD, FRA_2, SHA_2], [FRA, SHA, IAD, SHA_2]);
     let one_line = found(&[("fra", &all), ("sha", &but_one), ("iad", &all)]);
     assert_eq!(one_line, Some(BTreeSet::new()));

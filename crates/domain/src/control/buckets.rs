@@ -1,6 +1,8 @@
-//! Buckets: in which cell a customer's conversations are born.
-//! Promise: every edge of every site finds the same cell for the same customer.
-//! Not here: when the buckets of a region move (`home`), and how (`cell::command::TakeRegion`).
+//! Buckets: the hash partitioning that determines in which cell a customer's conversations are
+//! created.
+//!
+//! Invariant: every edge at every site maps the same customer to the same cell. `home` decides when
+//! a region's buckets move, and the ACD's `TakeRegion` command moves them.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +10,15 @@ use super::requests::Fingerprint;
 use crate::cell::homes::{BucketSet, HeldBuckets};
 use crate::ids::{AccountId, CellId, CustomerKey, SiteId, TenantId};
 
-/// Buckets of one region. Fixed for ever: another number would move every customer.
+/// The number of buckets per region. It must never change, because that would remap every customer.
 pub const BUCKETS: u16 = 1_024;
 
-/// One bucket of a region, below `BUCKETS`.
+/// A bucket within a region. Its number is less than `BUCKETS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(u16);
 
 impl Bucket {
-    /// The bucket of a customer on a channel account.
+    /// Returns the bucket of a customer on a channel account.
     pub fn of(tenant: &TenantId, account: &AccountId, customer: &CustomerKey) -> Self {
         let hash = Fingerprint::default()
             .text(tenant.as_str())
@@ -26,28 +28,29 @@ impl Bucket {
         Self(u16::try_from(bucket).unwrap_or(0))
     }
 
-    /// The bucket with this number, if there is one.
+    /// Returns the bucket with this number, or `None` if the number is out of range.
     pub fn numbered(number: u16) -> Option<Self> {
         (number < BUCKETS).then_some(Self(number))
     }
 
-    /// Its number.
+    /// Returns the bucket's number.
     pub fn number(self) -> u16 {
         self.0
     }
 }
 
-/// Which cell holds which bucket of which region.
+/// Maps each bucket of each region to the cell that owns it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BucketMap {
-    /// The cell of every bucket that no region below names: the first cell that was created.
+    /// The default cell, which owns every region that `regions` does not list. Initially the first
+    /// cell that was created.
     pub first: Option<CellId>,
-    /// Per region its `BUCKETS` cells, in order of the bucket's number.
+    /// For each region, the owning cell of each of its `BUCKETS` buckets, indexed by bucket number.
     pub regions: BTreeMap<SiteId, Vec<CellId>>,
 }
 
 impl BucketMap {
-    /// The cell of a bucket, or `None` before the first cell exists.
+    /// Returns the cell that owns a bucket, or `None` if no cell exists yet.
     pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
         let named = self
             .regions
@@ -56,13 +59,14 @@ impl BucketMap {
         named.copied().or(self.first)
     }
 
-    /// The cell of a region as a whole: its customers begin there, and its agents belong to it. A region moves with all
-    /// its buckets.
+    /// Returns the cell that owns a region: its customers' conversations start there and its agents
+    /// belong there. All buckets of a region move together.
     pub fn cell_of_region(&self, region: &SiteId) -> Option<CellId> {
         self.cell_of(region, Bucket(0))
     }
 
-    /// What a cell holds: its buckets of every region, and whether it is the one that holds the rest.
+    /// Returns the buckets that `cell` owns in each region, and whether it is the default cell for
+    /// unlisted regions.
     pub fn held_by(&self, cell: CellId) -> HeldBuckets {
         let mut held = HeldBuckets {
             regions: BTreeMap::new(),
@@ -79,7 +83,8 @@ impl BucketMap {
         held
     }
 
-    /// Gives every bucket of a region to the first cell, if that exists and the region is new.
+    /// Assigns all buckets of a new region to the default cell. Does nothing if the region is
+    /// already listed or no cell exists.
     pub(super) fn add_region(&mut self, region: &SiteId) {
         if let Some(first) = self.first
             && !self.regions.contains_key(region)
@@ -89,13 +94,14 @@ impl BucketMap {
         }
     }
 
-    /// Gives a whole region to its own cell, once that has taken it, or while nobody was served.
+    /// Assigns all buckets of a region to `cell`. Call this only after the cell has taken over the
+    /// region, or before any customer was served.
     pub(super) fn give_region(&mut self, region: &SiteId, cell: CellId) {
         self.regions
             .insert(region.clone(), vec![cell; usize::from(BUCKETS)]);
     }
 
-    /// Makes `cell` the first one, with every bucket of `regions`.
+    /// Makes `cell` the default cell and assigns it all buckets of `regions`.
     pub(super) fn begin<'a>(&mut self, cell: CellId, regions: impl Iterator<Item = &'a SiteId>) {
         self.first = Some(cell);
         for region in regions {
@@ -109,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_customer_has_the_same_bucket_for_ever() {
+    fn customer_bucket_is_stable() {
         let bucket = |account, customer| {
             let tenant = TenantId::new("default").expect("well formed");
             let account = AccountId::new(account).expect("well formed");
@@ -120,7 +126,8 @@ mod tests {
             )
             .number()
         };
-        // Golden: a change of these numbers would part customers from their conversations.
+        // Golden values: if they change, customers are routed to cells that do not have their
+        // conversations.
         assert_eq!(
             [
                 bucket("web-cn", "ming"),

@@ -1,7 +1,9 @@
-//! Judges a floor plan: what can never work, what names nothing, what makes no sense.
-//! Promise: pure and complete: every fault of a plan is listed, each with its place; a plan
-//! without faults can be adopted by a cell.
-//! Not here: the TOML form with lines and columns, and the size of the encoded plan (`wire`).
+//! Validates a routing configuration: finds undefined references, out-of-range values and settings
+//! that can never work.
+//!
+//! Validation is pure and reports every error with its key path. A cell can adopt any configuration
+//! that passes. The `codec` crate maps errors to TOML lines and columns and checks the encoded
+//! size.
 
 mod attributes;
 mod intake;
@@ -16,37 +18,40 @@ use std::fmt;
 use super::suggest::nearest;
 use crate::plan::{FloorPlan, Residency};
 
-/// Work classes of one cell: requirement sets with a strategy x channels. Each has its own line and its own
-/// ordered set of free agents, so their number bounds what an agent's change of state costs.
+/// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a
+/// strategy and a channel. Each has its own waiting list and its own ordered set of available
+/// agents, so this limit bounds the cost of an agent state change.
 pub const CLASSES_MAX: usize = 256;
-/// Largest capacity of an agent and largest cost of a channel, in units.
+/// Maximum agent capacity and maximum channel cost, in capacity units.
 pub const UNITS_MAX: u32 = 1_000_000;
-/// Longest timer: seven days. A longer one is a slip of units.
+/// Maximum timer duration: seven days. A longer value is most likely in the wrong unit.
 pub const TIMER_MS_MAX: u64 = 7 * 24 * 3_600 * 1_000;
-/// Longest text that customers read, in bytes.
+/// Maximum length of a customer-facing text, in bytes.
 pub const TEXT_BYTES_MAX: usize = 4_096;
-/// Longest display name and team, in bytes.
+/// Maximum length of a display name or team name, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
-/// Largest boost: a day, so that starvation is bounded by a day.
+/// Maximum priority boost: one day, so that a boost cannot starve other conversations for longer
+/// than that.
 pub const BOOST_MS_MAX: u64 = 24 * 3_600 * 1_000;
 
-/// One step of the way to a place in the plan.
+/// One segment of a key path in the routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathStep {
-    /// A key of a table.
+    /// A key in a table.
     Key(String),
-    /// A position in an array, from 0.
+    /// A zero-based index in an array.
     Index(usize),
-    /// So many bytes into a text. Sentences leave it out; whoever shows the place goes by it.
+    /// A byte offset in a string value. It is omitted from messages and used only to point at the
+    /// source location.
     Byte(usize),
 }
 
-/// A place in the plan, in the words of `floor.toml`: `queue.orders-en.skills.orders`.
+/// The location of a value in `routing.toml`, such as `queue.orders-en.skills.orders`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct PlanPath(pub Vec<PathStep>);
 
 impl PlanPath {
-    /// The path through these keys.
+    /// Builds a path from a sequence of keys.
     pub fn keys<'a>(keys: impl IntoIterator<Item = &'a str>) -> Self {
         Self(
             keys.into_iter()
@@ -55,7 +60,7 @@ impl PlanPath {
         )
     }
 
-    /// The same path, one key deeper.
+    /// Returns this path with a key appended.
     #[must_use]
     pub fn key(&self, key: &str) -> Self {
         let mut steps = self.0.clone();
@@ -63,7 +68,7 @@ impl PlanPath {
         Self(steps)
     }
 
-    /// A place within the text at this path.
+    /// Returns this path with a byte offset in its string value appended.
     #[must_use]
     pub fn byte(&self, at: usize) -> Self {
         let mut steps = self.0.clone();
@@ -71,7 +76,7 @@ impl PlanPath {
         Self(steps)
     }
 
-    /// The same path, one position deeper.
+    /// Returns this path with an array index appended.
     #[must_use]
     pub fn index(&self, index: usize) -> Self {
         let mut steps = self.0.clone();
@@ -94,228 +99,244 @@ impl fmt::Display for PlanPath {
     }
 }
 
-/// One fault of a plan.
+/// A validation error in a routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {problem}")]
 pub struct PlanFault {
-    /// Where.
+    /// The location of the invalid value.
     pub path: PlanPath,
-    /// What.
+    /// What is wrong with the value.
     pub problem: PlanProblem,
-    /// A known word that may have been meant.
+    /// A similar known name, for a "did you mean" hint.
     pub suggestion: Option<String>,
 }
 
-/// What is wrong at a place.
+/// The kinds of validation errors in a routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanProblem {
-    /// A name that the plan does not define.
-    #[error("there is no {kind} \"{name}\"")]
+    /// A reference to a name that the configuration does not define.
+    #[error("unknown {kind} \"{name}\"")]
     Unknown {
-        /// `skill`, `language`, `queue`, `site`, `channel`, `cell`.
+        /// The kind of name, such as `skill`, `language`, `queue`, `site`, `channel` or `cell`.
         kind: &'static str,
-        /// The name.
+        /// The undefined name.
         name: String,
     },
-    /// A level outside the scale.
-    #[error("level {level} is outside 1 to 5")]
+    /// A skill or language level is not between 1 and 5.
+    #[error("level {level} is out of range (1 to 5)")]
     LevelOutOfRange {
-        /// The level.
+        /// The invalid level.
         level: u8,
     },
-    /// The same skill or language twice, or out of order.
-    #[error("requirements must be sorted and name each skill and language once")]
+    /// A queue's requirements are unsorted or list the same skill or language twice.
+    #[error("requirements must be sorted and list each skill and language only once")]
     RequirementsUnsorted,
-    /// A time zone, opening hours, attributes, words or phrases that cannot be read.
+    /// A time zone, opening hours, attribute, keyword or phrase is invalid.
     #[error("{said}")]
     Unreadable {
-        /// What is wrong, and what to write instead.
+        /// A description of the error and how to fix it.
         said: String,
     },
-    /// Weights beside a strategy that does not weigh.
-    #[error("weights have an effect with strategy = \"weighted\" alone")]
+    /// Weights are set on a queue whose strategy ignores them.
+    #[error("weights only apply with strategy = \"weighted\"")]
     WeightsInVain,
-    /// A step of widening that would keep out somebody who could serve before.
-    #[error("a step lets more agents in and keeps nobody out: this one requires something new")]
+    /// An overflow step would exclude agents who were eligible before it.
+    #[error("an overflow step can only relax requirements, but this one adds or tightens a requirement")]
     StepNarrows,
-    /// A step of widening that is like the one before.
-    #[error("this step lets nobody in whom the one before it keeps out")]
+    /// An overflow step has the same requirements as the previous step.
+    #[error("this overflow step makes no additional agents eligible")]
     StepIdle,
-    /// A last step that keeps out some of the floor.
+    /// The last overflow step still excludes a frontline agent who speaks the queue's language.
     #[error(
-        "customers could wait for ever: agent {agent} {lacks} and can never serve this queue; end `widen` with {{ after = \"{after_min}m\", anybody = true }}, so that in the end everybody of the floor who speaks the language may"
+        "customers could wait indefinitely: agent {agent} {lacks} and can never serve this \
+         queue; end `overflow` with {{ after = \"{after_min}m\", any_agent = true }} so that \
+         every frontline agent who speaks the language eventually becomes eligible"
     )]
     NoCatchAll {
-        /// One who is kept out.
+        /// One of the excluded agents.
         agent: String,
-        /// What that agent lacks.
+        /// The requirements that this agent does not meet.
         lacks: String,
-        /// When the missing step might begin, in minutes.
+        /// The suggested delay of the missing step, in minutes.
         after_min: u64,
     },
-    /// Nobody has what the queue requires.
+    /// No agent meets the queue's requirements.
     #[error("no agent can serve this queue: {nearest}")]
     NobodyEligible {
-        /// Who comes nearest and lacks what.
+        /// The agent who comes closest, and the requirements that they do not meet.
         nearest: String,
     },
-    /// The eligible agents can never hold one conversation of a channel that reaches the queue.
+    /// A channel routes to the queue, but no eligible agent has the capacity for one of its
+    /// conversations.
     #[error(
-        "channel {channel} reaches this queue, but no eligible agent can hold its {cost} units"
+        "channel {channel} routes to this queue, but no eligible agent has capacity for its cost \
+         of {cost} units"
     )]
     ChannelBeyondCapacity {
-        /// The channel.
+        /// The name of the channel.
         channel: String,
-        /// Its cost in units.
+        /// The cost of one conversation on the channel, in capacity units.
         cost: u32,
     },
-    /// An agent who can hold no conversation at all.
-    #[error("a capacity of {capacity} units can serve no channel; the cheapest costs {cheapest}")]
+    /// An agent's capacity is too small for a conversation on any channel.
+    #[error("a capacity of {capacity} units is too small for any channel; the lowest channel cost is {cheapest}")]
     CapacityServesNothing {
-        /// The agent's units.
+        /// The agent's capacity, in units.
         capacity: u32,
-        /// The cheapest channel's units.
+        /// The lowest channel cost, in units.
         cheapest: u32,
     },
-    /// More work classes than a cell keeps.
+    /// The configuration needs more work classes than a cell supports.
     #[error(
-        "{sets} requirement sets with their strategies x {channels} channels are {classes} work classes; {limit} are allowed"
+        "{sets} combinations of requirements and strategy x {channels} channels make {classes} \
+         work classes; the limit is {limit}"
     )]
     TooManyClasses {
-        /// Different requirement sets; one that queues use with two strategies counts twice.
+        /// The number of distinct requirement sets. A set that is used with two strategies counts
+        /// twice.
         sets: usize,
-        /// Channels, each once more for every residency of its accounts.
+        /// The number of channels, plus one for each distinct residency restriction on a channel's
+        /// accounts.
         channels: usize,
-        /// Their product.
+        /// The number of work classes: `sets` times `channels`.
         classes: usize,
-        /// The limit.
+        /// The maximum number of work classes.
         limit: usize,
     },
-    /// A number outside its range.
-    #[error("{value} is outside {least} to {most}")]
+    /// A number is out of range.
+    #[error("{value} is out of range ({least} to {most})")]
     OutOfRange {
-        /// The number.
+        /// The invalid number.
         value: u64,
-        /// The least allowed.
+        /// The minimum, inclusive.
         least: u64,
-        /// The most allowed.
+        /// The maximum, inclusive.
         most: u64,
     },
-    /// A timer outside its range.
-    #[error("{value_ms} ms is outside {least_ms} ms to {most_ms} ms")]
+    /// A duration is out of range.
+    #[error("{value_ms} ms is out of range ({least_ms} ms to {most_ms} ms)")]
     TimerOutOfRange {
-        /// The time.
+        /// The invalid duration, in milliseconds.
         value_ms: u64,
-        /// The least allowed.
+        /// The minimum in milliseconds, inclusive.
         least_ms: u64,
-        /// The most allowed.
+        /// The maximum in milliseconds, inclusive.
         most_ms: u64,
     },
-    /// Two timers in the wrong order.
+    /// A timer is not longer than another timer that must fire before it.
     #[error("{value_ms} ms must be longer than {earlier}, which is {earlier_ms} ms")]
     TimerOrder {
-        /// The time.
+        /// The invalid duration, in milliseconds.
         value_ms: u64,
-        /// The other timer, by its key.
+        /// The key of the timer that must fire first.
         earlier: &'static str,
-        /// The other time.
+        /// The duration of the timer that must fire first, in milliseconds.
         earlier_ms: u64,
     },
-    /// A text that is empty or too long.
-    #[error("a text of {bytes} bytes is outside {least} to {most} bytes")]
+    /// A text is empty or too long.
+    #[error("the text is {bytes} bytes long; it must be {least} to {most} bytes")]
     TextLength {
-        /// Its bytes.
+        /// The length of the text, in bytes.
         bytes: usize,
-        /// The least allowed.
+        /// The minimum length, in bytes.
         least: usize,
-        /// The most allowed.
+        /// The maximum length, in bytes.
         most: usize,
     },
-    /// A rule that an earlier rule hides.
-    #[error("this rule is never reached: rule {by} fits everything that it fits")]
+    /// An intake rule is shadowed by an earlier rule.
+    #[error("this rule is unreachable: rule {by} matches everything that it matches")]
     RuleUnreachable {
-        /// The hiding rule, counted from 1.
+        /// The one-based position of the earlier rule.
         by: usize,
     },
-    /// A boost that the queue does away with.
-    #[error("queue \"{queue}\" allows no boost: its boost_max is 0")]
+    /// An intake rule sets a boost, but its queue does not allow boosts.
+    #[error("queue \"{queue}\" does not allow a boost: its boost_max is 0")]
     BoostNotAllowed {
-        /// The queue.
+        /// The name of the queue.
         queue: String,
     },
-    /// A boost that every queue does away with.
-    #[error("no queue that this account reaches allows a boost: boost_max is 0 in all of them")]
+    /// A channel account sets a boost, but none of the queues that it routes to allows boosts.
+    #[error("no queue that this channel account routes to allows a boost: boost_max is 0 in all of them")]
     BoostAllowedNowhere,
-    /// Fewer sites than a cell has votes.
+    /// A residency restriction lists fewer sites than a cell needs for its voters.
     #[error(
-        "{count} sites can never keep it: a cell votes at {least}, so that it survives the loss of one; name {least} or more"
+        "{count} sites are too few: a cell needs voters at {least} sites to survive the loss of \
+         one; list at least {least}"
     )]
     ResidencyTooSmall {
-        /// How many sites are named.
+        /// The number of sites listed.
         count: usize,
-        /// The sites at which a cell votes.
+        /// The minimum number of sites at which a cell has voters.
         least: usize,
     },
-    /// The account's own site, where its customers are at home, is missing.
+    /// A residency restriction omits the channel account's own site, which is its customers' home
+    /// region.
     #[error(
-        "the account's own site \"{site}\" is missing: its customers are at home there; add it"
+        "the channel account's own site \"{site}\" is missing; add it, because it is the home \
+         region of the account's customers"
     )]
     ResidencyWithoutHome {
-        /// The site.
+        /// The channel account's site.
         site: String,
     },
-    /// Present members of a cell are elsewhere.
-    #[error("cell {cell}, which keeps what these customers write, votes at {site}: {next}")]
+    /// A cell that stores the account's data has a voter outside the residency restriction.
+    #[error("cell {cell} stores this channel account's data but has a voter at {site}: {next}")]
     KeptOutside {
-        /// The cell.
+        /// The name of the cell.
         cell: String,
-        /// A site that is not among the account's.
+        /// A voter site that the restriction does not allow.
         site: String,
-        /// What to type.
+        /// What the operator should do next.
         next: String,
     },
-    /// Accounts of one site leave too few sites for its cell.
+    /// The residency restrictions of one site's channel accounts have too few sites in common for
+    /// that site's cell.
     #[error(
-        "with the other accounts of site \"{site}\" {count} sites are left for its cell, and it votes at {least}: give them as many in common"
+        "the channel accounts of site \"{site}\" have only {count} allowed sites in common, but \
+         their cell needs voters at {least}; give them at least that many in common"
     )]
     ResidenciesApart {
-        /// The site.
+        /// The site that the channel accounts belong to.
         site: String,
-        /// How many sites all of them allow.
+        /// The number of sites that all of the accounts allow.
         count: usize,
-        /// The sites at which a cell votes.
+        /// The minimum number of sites at which a cell has voters.
         least: usize,
     },
-    /// Conversations of the account could wait for ever.
+    /// No agent at the allowed sites can serve a queue that the account routes to, so conversations
+    /// could wait indefinitely.
     #[error(
-        "no agent at {residency} can serve queue \"{queue}\", to which this account's customers come; add one, or an intake row for their region before the one that sends them there"
+        "no agent at {residency} can serve queue \"{queue}\", which this channel account routes \
+         to; add such an agent, or add an intake rule for the account's region before the rule \
+         that selects this queue"
     )]
     NobodyWithin {
-        /// The queue.
+        /// The name of the queue.
         queue: String,
-        /// The sites.
+        /// The allowed sites.
         residency: Residency,
     },
-    /// An account whose conversations may find no queue.
-    #[error("there is no queue for conversations that no intake rule fits")]
+    /// A channel account has no queue for conversations that match no intake rule.
+    #[error("there is no fallback queue for conversations that match no intake rule")]
     NoFallback,
-    /// Not a name of the IANA form.
-    #[error("\"{zone}\" is not a time zone such as \"Europe/Berlin\"")]
+    /// A time zone is not in IANA format.
+    #[error("\"{zone}\" is not an IANA time zone name such as \"Europe/Berlin\"")]
     BadTimeZone {
-        /// The text.
+        /// The invalid name.
         zone: String,
     },
-    /// Larger than a log entry may be.
-    #[error("the plan has {bytes} bytes encoded, {limit} are allowed")]
+    /// The encoded configuration does not fit in a log entry.
+    #[error("the encoded routing configuration is {bytes} bytes; the limit is {limit}")]
     TooLarge {
-        /// Its bytes.
+        /// The encoded size, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum size, in bytes.
         limit: usize,
     },
 }
 
-/// Every fault of the plan, in order of the file's sections; empty for a plan that may be applied.
+/// Returns all validation errors, in the order of the file's sections. An empty result means that
+/// the configuration can be applied.
 pub fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     let mut faults = Faults::default();
     timers::check_policy(plan, &mut faults);
@@ -328,7 +349,7 @@ pub fn check(plan: &FloorPlan) -> Vec<PlanFault> {
     faults.0
 }
 
-/// The faults found so far.
+/// Collects validation errors.
 #[derive(Default)]
 struct Faults(Vec<PlanFault>);
 
@@ -341,7 +362,7 @@ impl Faults {
         });
     }
 
-    /// Adds a fault unless `name` is among `known`.
+    /// Adds an error unless `name` is in `known`.
     fn require_known<'a>(
         &mut self,
         path: PlanPath,

@@ -1,4 +1,4 @@
-//! Claims about what `check` refuses in a floor plan, one test each.
+//! Tests for routing configuration validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ fn ana() -> AgentId {
     AgentId::new("ana").expect("well formed")
 }
 
-/// One site, one queue that requires orders 2 and German 3, one agent who has both.
+/// Returns a configuration with one site, one queue that requires orders at level 2 and German at
+/// level 3, and one agent who meets both.
 pub(super) fn small_plan() -> FloorPlan {
     let site = SiteId::new("fra").expect("well formed");
     let agent = AgentPlan {
@@ -104,7 +105,7 @@ fn orders_queue() -> QueuePlan {
     }
 }
 
-/// The faults of the small plan after a change, as text.
+/// Applies `change` to the small configuration and returns its validation errors as text.
 fn faults_after(change: impl FnOnce(&mut FloorPlan)) -> Vec<String> {
     let mut plan = small_plan();
     change(&mut plan);
@@ -112,20 +113,20 @@ fn faults_after(change: impl FnOnce(&mut FloorPlan)) -> Vec<String> {
 }
 
 fn orders(plan: &mut FloorPlan) -> &mut QueuePlan {
-    plan.queues.get_mut(&queue("orders")).expect("is there")
+    plan.queues.get_mut(&queue("orders")).expect("the queue exists")
 }
 
 fn agent(plan: &mut FloorPlan) -> &mut AgentPlan {
-    plan.agents.get_mut(&ana()).expect("is there")
+    plan.agents.get_mut(&ana()).expect("the agent exists")
 }
 
 #[test]
-fn a_sound_plan_has_no_fault() {
+fn valid_config_has_no_errors() {
     assert_eq!(check(&small_plan()), []);
 }
 
 #[test]
-fn a_queue_that_nobody_can_serve_is_refused_with_the_nearest_agent() {
+fn queue_without_eligible_agent_reports_closest_match() {
     let faults = faults_after(|plan| {
         orders(plan).requires[1] = Requirement::Language(language("de"), Level(5))
     });
@@ -136,13 +137,14 @@ fn a_queue_that_nobody_can_serve_is_refused_with_the_nearest_agent() {
     assert_eq!(
         faults,
         [
-            "queue.orders: no agent can serve this queue: the nearest, ana, has skill orders at 3, 4 is required"
+            "queue.orders: no agent can serve this queue: the closest match, ana, has skill \
+             orders at level 3, but 4 is required"
         ]
     );
 }
 
 #[test]
-fn a_channel_that_no_eligible_agent_can_hold_is_refused() {
+fn rejects_channel_cost_above_every_eligible_agents_capacity() {
     let faults = faults_after(|plan| {
         plan.channels
             .insert(ChannelId::new("voice").expect("well formed"), channel(100));
@@ -160,21 +162,23 @@ fn a_channel_that_no_eligible_agent_can_hold_is_refused() {
     assert_eq!(
         faults,
         [
-            "queue.orders: channel voice reaches this queue, but no eligible agent can hold its 100 units"
+            "queue.orders: channel voice routes to this queue, but no eligible agent has \
+             capacity for its cost of 100 units"
         ]
     );
 }
 
 #[test]
-fn a_capacity_that_serves_no_channel_is_refused() {
+fn rejects_capacity_too_small_for_any_channel() {
     let faults = faults_after(|plan| agent(plan).capacity = 24);
     let expected =
-        "agent.ana.capacity: a capacity of 24 units can serve no channel; the cheapest costs 25";
+        "agent.ana.capacity: a capacity of 24 units is too small for any channel; the lowest \
+         channel cost is 25";
     assert_eq!(faults[0], expected);
 }
 
 #[test]
-fn unknown_names_are_refused_with_a_did_you_mean() {
+fn rejects_unknown_names_with_suggestion() {
     let mut plan = small_plan();
     agent(&mut plan).skills.insert(skill("ordres"), Level(1));
     plan.intake[0].queue = queue("order");
@@ -187,11 +191,11 @@ fn unknown_names_are_refused_with_a_did_you_mean() {
         told,
         [
             (
-                "agent.ana.skills.ordres: there is no skill \"ordres\"".to_owned(),
+                "agent.ana.skills.ordres: unknown skill \"ordres\"".to_owned(),
                 Some("orders")
             ),
             (
-                "intake[0].queue: there is no queue \"order\"".to_owned(),
+                "intake[0].queue: unknown queue \"order\"".to_owned(),
                 Some("orders")
             ),
         ]
@@ -218,15 +222,15 @@ fn every_reference_is_checked() {
             account.site = SiteId::new("x").expect("well formed")
         })
     });
-    assert_eq!(at(faults).as_deref(), Some("account.web-de.site"));
+    assert_eq!(at(faults).as_deref(), Some("channel_account.web-de.site"));
     let faults = faults_after(|plan| account(plan, |account| account.queue = queue("nothing")));
-    assert_eq!(at(faults).as_deref(), Some("account.web-de.queue"));
+    assert_eq!(at(faults).as_deref(), Some("channel_account.web-de.queue"));
     let faults = faults_after(|plan| {
         account(plan, |account| {
             account.channel = ChannelId::new("fax").expect("well formed")
         });
     });
-    assert_eq!(at(faults).as_deref(), Some("account.web-de.channel"));
+    assert_eq!(at(faults).as_deref(), Some("channel_account.web-de.channel"));
     let faults = faults_after(|plan| plan.intake[0].language = Some(language("fr")));
     assert_eq!(at(faults).as_deref(), Some("intake[0].language"));
     let faults = faults_after(|plan| {
@@ -238,25 +242,25 @@ fn every_reference_is_checked() {
 }
 
 #[test]
-fn a_level_outside_one_to_five_is_refused() {
+fn rejects_level_outside_one_to_five() {
     let faults = faults_after(|plan| {
         agent(plan).languages.insert(language("de"), Level(6));
     });
     assert_eq!(
         faults,
-        ["agent.ana.languages.de: level 6 is outside 1 to 5"]
+        ["agent.ana.languages.de: level 6 is out of range (1 to 5)"]
     );
     let faults = faults_after(|plan| {
         orders(plan).requires[0] = Requirement::Skill(skill("orders"), Level(0))
     });
     assert_eq!(
         faults,
-        ["queue.orders.skills.orders: level 0 is outside 1 to 5"]
+        ["queue.orders.skills.orders: level 0 is out of range (1 to 5)"]
     );
 }
 
 #[test]
-fn a_requirement_named_twice_is_refused() {
+fn rejects_duplicate_requirement() {
     let faults = faults_after(|plan| {
         orders(plan)
             .requires
@@ -264,7 +268,7 @@ fn a_requirement_named_twice_is_refused() {
     });
     assert_eq!(
         faults,
-        ["queue.orders: requirements must be sorted and name each skill and language once"]
+        ["queue.orders: requirements must be sorted and list each skill and language only once"]
     );
 }
 
@@ -273,7 +277,7 @@ fn condition(source: &str) -> Requirement {
 }
 
 #[test]
-fn names_in_a_condition_must_be_known() {
+fn rejects_unknown_names_in_conditions() {
     let faults = |source: &str| {
         let required = condition(source);
         faults_after(|plan| orders(plan).requires.push(required))
@@ -281,20 +285,20 @@ fn names_in_a_condition_must_be_known() {
     assert_eq!(faults("skill.orders >= 2 and site == \"fra\""), [""; 0]);
     assert_eq!(
         faults("skill.ordres >= 2")[0],
-        "queue.orders.agents: there is no skill \"ordres\""
+        "queue.orders.agents: unknown skill \"ordres\""
     );
     assert_eq!(
         faults("not (site in [\"fra\", \"xyz\"])")[0],
-        "queue.orders.agents: there is no site \"xyz\""
+        "queue.orders.agents: unknown site \"xyz\""
     );
     assert_eq!(
         faults("tags has \"refunds\"")[0],
-        "queue.orders.agents: there is no tag \"refunds\""
+        "queue.orders.agents: unknown tag \"refunds\""
     );
 }
 
 #[test]
-fn steps_of_widening_begin_one_after_the_other_and_keep_nobody_out() {
+fn overflow_steps_must_be_ordered_and_relax_requirements() {
     let step = |after_ms, level| Widening {
         after_ms,
         early: Early::default(),
@@ -308,23 +312,24 @@ fn steps_of_widening_begin_one_after_the_other_and_keep_nobody_out() {
     assert_eq!(
         faults(vec![step(30_000, 3)]),
         [
-            "queue.orders.widen[0]: a step lets more agents in and keeps nobody out: this one requires something new"
+            "queue.orders.overflow[0]: an overflow step can only relax requirements, but this one \
+             adds or tightens a requirement"
         ]
     );
     assert_eq!(
         faults(vec![step(30_000, 2)]),
-        ["queue.orders.widen[0]: this step lets nobody in whom the one before it keeps out"]
+        ["queue.orders.overflow[0]: this overflow step makes no additional agents eligible"]
     );
     let mut last = step(30_000, 1);
     last.requires.remove(1);
     assert_eq!(
         faults(vec![step(30_000, 1), last]),
-        ["queue.orders.widen[1].after: 30000 ms is outside 30001 ms to 604800000 ms"]
+        ["queue.orders.overflow[1].after: 30000 ms is out of range (30001 ms to 604800000 ms)"]
     );
 }
 
 #[test]
-fn a_queue_whose_last_step_keeps_out_somebody_of_the_floor_is_refused_with_what_to_type() {
+fn rejects_queue_without_catch_all_step_and_suggests_one() {
     let with_ben = |change: fn(&mut AgentPlan), widen: Vec<Widening>| {
         faults_after(|plan| {
             let mut ben = agent(plan).clone();
@@ -344,7 +349,10 @@ fn a_queue_whose_last_step_keeps_out_somebody_of_the_floor_is_refused_with_what_
     assert_eq!(
         with_ben(unskilled, Vec::new()),
         [
-            "queue.orders.widen: customers could wait for ever: agent ben lacks skill orders and can never serve this queue; end `widen` with { after = \"10m\", anybody = true }, so that in the end everybody of the floor who speaks the language may"
+            "queue.orders.overflow: customers could wait indefinitely: agent ben lacks skill orders \
+             and can never serve this queue; end `overflow` with \
+             { after = \"10m\", any_agent = true } so that every frontline agent who speaks the \
+             language eventually becomes eligible"
         ]
     );
     let lower = vec![Requirement::Skill(skill("orders"), Level(1)), german()];
@@ -352,7 +360,7 @@ fn a_queue_whose_last_step_keeps_out_somebody_of_the_floor_is_refused_with_what_
     assert!(faults[0].contains("after = \"40m\""), "{faults:?}");
     let open = || vec![step(600_000, vec![german()])];
     assert_eq!(with_ben(unskilled, open()), [""; 0]);
-    // Who speaks another language, or comes in when the floor is short of people, need not.
+    // The last step does not have to admit reserve agents or agents who do not speak the language.
     let foreign = |ben: &mut AgentPlan| ben.languages.clear();
     assert_eq!(with_ben(foreign, Vec::new()), [""; 0]);
     let reserve = |ben: &mut AgentPlan| {
@@ -363,7 +371,7 @@ fn a_queue_whose_last_step_keeps_out_somebody_of_the_floor_is_refused_with_what_
 }
 
 #[test]
-fn more_than_256_work_classes_are_refused() {
+fn rejects_more_than_256_work_classes() {
     let mut plan = small_plan();
     for n in 0..256 {
         let name = format!("skill-{n}");
@@ -394,16 +402,16 @@ fn more_than_256_work_classes_are_refused() {
 }
 
 #[test]
-fn timers_out_of_range_or_order_are_refused() {
+fn rejects_timers_out_of_range_or_order() {
     let faults = faults_after(|plan| orders(plan).timers.offer_ms = 0);
     assert_eq!(
         faults,
-        ["queue.orders.timers.offer: 0 ms is outside 1 ms to 604800000 ms"]
+        ["queue.orders.timers.offer: 0 ms is out of range (1 ms to 604800000 ms)"]
     );
     let faults = faults_after(|plan| plan.policy.suspect_ms = 5_000);
     assert_eq!(
         faults,
-        ["policy.suspect: 5000 ms must be longer than heartbeat, which is 5000 ms"]
+        ["policy.agent_suspect_timeout: 5000 ms must be longer than heartbeat, which is 5000 ms"]
     );
     let faults = faults_after(|plan| orders(plan).timers.first_reply_reclaim_ms = 60_000);
     assert_eq!(
@@ -415,12 +423,12 @@ fn timers_out_of_range_or_order_are_refused() {
     let faults = faults_after(|plan| orders(plan).timers.agent_lost_ms = 10_000);
     assert_eq!(
         faults,
-        ["queue.orders.timers.agent_lost: 10000 ms is outside 15000 ms to 120000 ms"]
+        ["queue.orders.timers.agent_lost: 10000 ms is out of range (15000 ms to 120000 ms)"]
     );
 }
 
 #[test]
-fn a_rule_that_is_never_reached_is_refused() {
+fn rejects_unreachable_rule() {
     let faults = faults_after(|plan| {
         let rule = IntakeRule {
             topic: Some("refund".to_owned()),
@@ -430,12 +438,12 @@ fn a_rule_that_is_never_reached_is_refused() {
     });
     assert_eq!(
         faults,
-        ["intake[1]: this rule is never reached: rule 1 fits everything that it fits"]
+        ["intake[1]: this rule is unreachable: rule 1 matches everything that it matches"]
     );
 }
 
 #[test]
-fn a_boost_that_no_queue_allows_is_refused_where_it_stands() {
+fn rejects_boost_that_no_queue_allows() {
     let boosted = |plan: &mut FloorPlan| {
         plan.intake[0].boost_ms = 30_000;
         for account in plan.accounts.values_mut() {
@@ -450,44 +458,45 @@ fn a_boost_that_no_queue_allows_is_refused_where_it_stands() {
     assert_eq!(
         faults,
         [
-            "account.web-de.boost: no queue that this account reaches allows a boost: boost_max is 0 in all of them",
-            "intake[0].boost: queue \"orders\" allows no boost: its boost_max is 0",
+            "channel_account.web-de.boost: no queue that this channel account routes to allows a boost: \
+             boost_max is 0 in all of them",
+            "intake[0].boost: queue \"orders\" does not allow a boost: its boost_max is 0",
         ]
     );
 }
 
 #[test]
-fn a_boost_of_more_than_a_day_is_refused() {
+fn rejects_boost_longer_than_a_day() {
     let faults = faults_after(|plan| plan.intake[0].boost_ms = 86_400_001);
     assert_eq!(
         faults,
-        ["intake[0].boost: 86400001 ms is outside 0 ms to 86400000 ms"]
+        ["intake[0].boost: 86400001 ms is out of range (0 ms to 86400000 ms)"]
     );
 }
 
 #[test]
-fn an_account_without_any_queue_is_refused() {
+fn rejects_channel_account_without_queue() {
     let faults = faults_after(|plan| {
         plan.intake.clear();
         plan.queues.clear();
     });
     assert_eq!(
         faults,
-        ["account.web-de.queue: there is no queue for conversations that no intake rule fits"]
+        ["channel_account.web-de.queue: there is no fallback queue for conversations that match no intake rule"]
     );
 }
 
 #[test]
-fn numbers_and_texts_outside_their_bounds_are_refused() {
+fn rejects_out_of_range_numbers_and_texts() {
     let faults = faults_after(|plan| orders(plan).waiting_max = 0);
     assert_eq!(
         faults,
-        ["queue.orders.waiting_max: 0 is outside 1 to 1000000"]
+        ["queue.orders.waiting_max: 0 is out of range (1 to 1000000)"]
     );
     let faults = faults_after(|plan| orders(plan).texts.full = "x".repeat(4_097).into());
     assert_eq!(
         faults,
-        ["queue.orders.texts.full: a text of 4097 bytes is outside 0 to 4096 bytes"]
+        ["queue.orders.texts.full: the text is 4097 bytes long; it must be 0 to 4096 bytes"]
     );
     let faults = faults_after(|plan| {
         plan.sites
@@ -496,12 +505,12 @@ fn numbers_and_texts_outside_their_bounds_are_refused() {
     });
     assert_eq!(
         faults,
-        ["site.fra.time_zone: \"Berlin\" is not a time zone such as \"Europe/Berlin\""]
+        ["site.fra.time_zone: \"Berlin\" is not an IANA time zone name such as \"Europe/Berlin\""]
     );
 }
 
 #[test]
-fn a_set_of_requirements_counts_as_a_class_for_each_strategy() {
+fn requirement_set_counts_once_per_strategy() {
     let mut plan = small_plan();
     for n in 0..128 {
         let name = format!("skill-{n}");

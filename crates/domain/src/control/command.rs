@@ -1,6 +1,7 @@
-//! What can be asked of the control group: one closed enum.
-//! Promise: a command holds everything that its decision needs beside the state.
-//! Not here: the decisions (`decide`), how a plan is judged (`check`).
+//! The commands of the control group.
+//!
+//! A command carries everything that its decision needs apart from the current state. The decisions
+//! are in `decide`, and routing configurations are checked in `validate`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,107 +15,114 @@ use crate::ids::{
 };
 use crate::plan::FloorPlan;
 
-/// The id of the node that founds a cluster: the first of the counter.
+/// The ID of the node that bootstraps the cluster. Node IDs count up from here.
 pub const FIRST_NODE: NodeId = NodeId(1);
-/// The id of the first cell: the first of the counter.
+/// The ID of the first cell. Cell IDs count up from here.
 pub const FIRST_CELL: CellId = CellId(1);
 
-/// One entry of the control group's log.
+/// An entry in the control group's Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControlEntry {
-    /// The leader's control time at proposing; `apply` takes max(now, at).
+    /// The leader's control time when it proposed the entry. `apply` advances the state's time to
+    /// `max(now, at)`.
     pub at: CellTime,
-    /// The leader's wall clock in Unix milliseconds, for display alone.
+    /// The leader's wall clock in Unix milliseconds, for display only.
     pub wall_ms: u64,
-    /// What is asked.
+    /// The command to apply.
     pub command: ControlCommand,
 }
 
-/// A command of the control group.
+/// A command for the control state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlCommand {
-    /// Begins a cluster. The first entry of the group; proposed by the node that `init` ran on.
+    /// Bootstraps the cluster. This is the group's first entry, proposed by the node on which
+    /// `init` ran.
     Found(Found),
-    /// A node asks for an id.
+    /// Adds a node to the cluster and assigns its ID.
     Join(Join),
-    /// A node that has started tells where it listens. Proposed by the node at each start.
+    /// Updates a node's addresses and software version. The node proposes this every time it
+    /// starts.
     NodeAddress(NodeAddress),
-    /// An operator wants a node gone for good. Others take its votes over, then it is removed.
+    /// Decommissions a node: its votes move to other nodes, and then it is removed.
     RetireNode(RetireNode),
-    /// An operator has others take over for good what a site had.
+    /// Permanently moves a site's votes and cells to replacement nodes or to another site.
     ReplaceSite(ReplaceSite),
-    /// A node that votes nowhere is a member no longer. Its id is never used again. Proposed by the control group's
-    /// leader for a node that was retired.
+    /// Removes a node that is no longer a voter in any cell. Its ID is never reused. The control
+    /// group's leader proposes this to complete a decommission.
     RemoveNode(RemoveNode),
-    /// An operator, or `init`, creates a cell with its first members.
+    /// Creates a cell with its initial voters. Requested by an operator or by `init`.
     CreateCell(CreateCell),
-    /// The voters of a cell after a change of its membership. Proposed by the cell's leader.
+    /// Records a cell's voters after a membership change. Proposed by the cell's leader.
     PlaceCell(PlaceCell),
-    /// The cell's first election happened: from now on nobody may start it again. Proposed by
-    /// the cell's leader; repeats change nothing.
+    /// Records that a cell has held its first election and must never be bootstrapped again.
+    /// Proposed by the cell's leader. Idempotent.
     CellRunning {
-        /// The cell.
+        /// The cell that is now running.
         cell: CellId,
     },
-    /// Brings a new version of the floor plan into force, if the expected one is in force.
+    /// Activates a new version of the routing configuration if the expected version is still
+    /// active.
     ApplyPlan(ApplyPlan),
-    /// An operator empties a node or a site.
+    /// Drains a node or a site.
     Drain(Drain),
-    /// An operator lets a node or a site serve again.
+    /// Returns a node or a site to service.
     Resume(Resume),
-    /// An operator gives up every other node: the cluster goes on with this one alone, under a new id. Never proposed;
-    /// written into the log of a node that does not run.
+    /// Removes all other nodes and continues with a single node under a new cluster ID. This
+    /// command is never proposed: recovery writes it into the log of a stopped node.
     Refound(Refound),
-    /// An operator prepares where cells are to vote.
+    /// Stages a change to the layout, which specifies the sites where each cell has voters.
     StageLayout(StageLayout),
-    /// An operator brings into force what was prepared.
+    /// Activates the staged layout.
     ApplyLayout(ApplyLayout),
-    /// An operator says that a cell is gone for good: no majority of its voters comes back.
+    /// Abandons a cell that has permanently lost its quorum. Requested by an operator.
     GiveUpCell(GiveUpCell),
-    /// A cell has taken the customers of a region from the one that had them. Proposed by the control group's leader;
-    /// repeats change nothing.
+    /// Records that a cell has taken over a region's customers from the previous owner. Proposed by
+    /// the control group's leader. Idempotent.
     MoveRegion {
-        /// The region.
+        /// The region that moved.
         region: SiteId,
-        /// The cell.
+        /// The region's new cell.
         cell: CellId,
     },
-    /// Agents belong to the cells that their sites say. Proposed by the control group's leader when the cells that they
-    /// belonged to have let them go; each with the seat that has ended, so that a late copy moves nobody.
+    /// Moves agents to the cells of their sites. The control group's leader proposes this after the
+    /// previous cells have released the agents. Each agent is listed with the log index of the
+    /// placement that ended, so that a delayed duplicate has no effect.
     MoveAgents(Vec<(AgentId, LogIndex)>),
-    /// How a site is from now on. Proposed by the control group's leader; repeats change nothing.
+    /// Records a site's health. Proposed by the control group's leader. Idempotent.
     DeclareSite {
-        /// The site.
+        /// The site whose health changed.
         site: SiteId,
-        /// How it is.
+        /// The site's new state.
         state: SiteState,
     },
-    /// Whether a node has been away for so long that others vote instead. Proposed by the control group's leader; repeats
-    /// change nothing.
+    /// Records whether a node has been unavailable for so long that other nodes vote instead.
+    /// Proposed by the control group's leader. Idempotent.
     DeclareNode {
-        /// The node.
+        /// The node whose availability changed.
         node: NodeId,
-        /// Whether it is absent.
+        /// Whether the node is now absent.
         absent: bool,
     },
-    /// How far a site is from others. Proposed by the control group's leader; repeats change nothing.
+    /// Records the round-trip times from a site to the other sites. Proposed by the control group's
+    /// leader. Idempotent.
     MeasureSite {
-        /// The site.
+        /// The site that took the measurements.
         site: SiteId,
-        /// Round trips to others.
+        /// The round-trip time to each other site, in milliseconds.
         away_ms: Away,
     },
 }
 
-/// A cluster's id: a random text made once by `init`, at most 36 printable ASCII characters.
+/// The ID of a cluster: a random string of at most 36 printable ASCII characters, generated by
+/// `init`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(RequestId);
 
 impl ClusterId {
-    /// Checks and wraps a cluster id.
+    /// Validates `text` and wraps it as a cluster ID.
     ///
     /// # Errors
-    /// Says whether it is empty, too long or not printable ASCII.
+    /// Returns an error if `text` is empty, too long or not printable ASCII.
     pub fn new(text: &str) -> Result<Self, IdError> {
         RequestId::new(text).map(Self)
     }
@@ -132,19 +140,19 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// The timing profile of the whole cluster: chosen at `init`, equal on every node.
+/// The cluster's timing profile. It is chosen at `init` and must be the same on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Profile {
-    /// Sites in one building or city: heartbeat 100 ms.
+    /// For sites in one building or city. The heartbeat interval is 100 ms.
     Lan,
-    /// Round trips up to 60 ms: heartbeat 150 ms.
+    /// For round-trip times up to 60 ms. The heartbeat interval is 150 ms.
     Regional,
-    /// Round trips up to 250 ms: heartbeat 400 ms.
+    /// For round-trip times up to 250 ms. The heartbeat interval is 400 ms.
     Global,
 }
 
 impl Profile {
-    /// The word that users write.
+    /// Returns the profile's name as used in configuration and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Lan => "lan",
@@ -153,7 +161,7 @@ impl Profile {
         }
     }
 
-    /// Reads the word that users write.
+    /// Parses a profile name. Returns `None` if the name is unknown.
     pub fn from_word(word: &str) -> Option<Self> {
         [Self::Lan, Self::Regional, Self::Global]
             .into_iter()
@@ -167,260 +175,269 @@ impl fmt::Display for Profile {
     }
 }
 
-/// A site as a node describes its own.
+/// A site as described by one of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SiteProfile {
-    /// The site's id, also the region of its buckets.
+    /// The ID of the site, which also identifies its region in the bucket map.
     pub site: SiteId,
-    /// IANA time zone, at most 64 bytes; the first node of a site decides it.
+    /// The IANA time zone, at most 64 bytes. The first node of a site sets it.
     pub time_zone: String,
 }
 
-/// Where a node listens: host and port, at most 256 bytes each.
+/// A node's listen addresses as `host:port`, at most 256 bytes each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
-    /// For other nodes.
+    /// The address that other nodes connect to.
     pub peer: String,
-    /// For clients.
+    /// The address that clients connect to.
     pub api: String,
 }
 
-/// Begins a cluster.
+/// Bootstraps a cluster with its first node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
-    /// The new cluster's id.
+    /// The ID of the new cluster.
     pub cluster: ClusterId,
-    /// A name for people, at most 128 bytes.
+    /// The cluster's display name, at most 128 bytes.
     pub cluster_name: String,
-    /// The timing profile.
+    /// The cluster's timing profile.
     pub profile: Profile,
-    /// All sites share one cell; else each has its own.
+    /// If true, all sites share one cell. Otherwise each site gets its own.
     pub one_cell: bool,
-    /// The name of the first node; its id is `FIRST_NODE`.
+    /// The name of the first node, whose ID is `FIRST_NODE`.
     pub node: NodeName,
-    /// Its site.
+    /// The node's site.
     pub site: SiteProfile,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addresses: Addresses,
-    /// The program's version that the node runs, at most 64 bytes.
+    /// The node's software version, at most 64 bytes.
     pub program: String,
-    /// The newest machine version that this program knows.
+    /// The newest state machine version that the node supports.
     pub machine: MachineVersion,
 }
 
-/// A node asks for an id.
+/// A node's request to join the cluster and receive an ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Join {
-    /// Id of the request, kept as long as the node is a member: a repeat gets the same node id.
+    /// The idempotency key. It is stored as long as the node is a member, so a retry gets the same
+    /// node ID.
     pub request_id: RequestId,
-    /// The node's name; no living node may have it.
+    /// The node's name, which must be unique among current members.
     pub node: NodeName,
-    /// Its site.
+    /// The node's site.
     pub site: SiteProfile,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addresses: Addresses,
-    /// The timing profile that the node was configured with.
+    /// The timing profile that the node is configured with.
     pub profile: Profile,
-    /// The program's version that the node runs, at most 64 bytes.
+    /// The node's software version, at most 64 bytes.
     pub program: String,
-    /// The newest machine version that this program knows.
+    /// The newest state machine version that the node supports.
     pub machine: MachineVersion,
 }
 
-/// A node that has started tells where it listens.
+/// The addresses and software version that a node announces at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// The node.
+    /// The ID of the node.
     pub node: NodeId,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addresses: Addresses,
-    /// The timing profile that the node was configured with.
+    /// The timing profile that the node is configured with.
     pub profile: Profile,
-    /// The program's version that the node runs, at most 64 bytes.
+    /// The node's software version, at most 64 bytes.
     pub program: String,
-    /// The newest machine version that this program knows.
+    /// The newest state machine version that the node supports.
     pub machine: MachineVersion,
 }
 
-/// Wants a node gone for good.
+/// A request to permanently take a node out of service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetireNode {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// The node; it may be dead.
+    /// The node to decommission. It does not have to be running.
     pub node: NodeId,
-    /// The node that takes its votes over; `None` leaves the choice to the cluster.
+    /// The node that takes over the votes, or `None` to let the cluster choose.
     pub successor: Option<NodeId>,
 }
 
-/// Has others take over for good what a site had.
+/// A request to permanently replace a site, or the failed nodes of a site.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplaceSite {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// The site.
+    /// The site to replace.
     pub site: SiteId,
-    /// Its nodes that go; they may be dead.
+    /// The site's nodes to decommission. They do not have to be running.
     pub nodes: BTreeSet<NodeId>,
-    /// The site that takes over: another one, where the cells are at home from then on, or the same with the nodes that stay.
+    /// The site that takes over. A different site becomes the new home of the cells. If it equals
+    /// `site`, the site's remaining nodes take over.
     pub successor: SiteId,
 }
 
-/// Takes a node out for good.
+/// A request to permanently remove a node from the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveNode {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The principal that made the request.
     pub by: StaffId,
-    /// The node; it may be a member of no cell.
+    /// The node to remove. It must not be a voter in any cell.
     pub node: NodeId,
 }
 
-/// A node, or a site with all its nodes.
+/// The target of a drain or resume: one node, or a site with all of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
-    /// The node.
+    /// A single node.
     Node(NodeId),
-    /// The site.
+    /// A site with all of its nodes.
     Site(SiteId),
 }
 
-/// Empties a place until it is resumed: others lead its groups and serve its clients.
+/// A request to drain a node or site. Until it is resumed, other nodes lead its groups and serve
+/// its clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// What is to be empty.
+    /// The node or site to drain.
     pub place: Place,
-    /// Why, for people; at most 256 bytes.
+    /// The reason, for display. At most 256 bytes.
     pub reason: String,
-    /// The clients of a node are sent elsewhere one after the other within this time, in milliseconds; at most an hour.
+    /// The period over which a node's clients are gradually moved to other nodes, in milliseconds.
+    /// At most one hour.
     pub spread_ms: u64,
 }
 
-/// Lets a place serve again. A site that was lost takes its cells back.
+/// A request to return a node or site to service. For a site that failed over, this triggers
+/// failback of its cells.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resume {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// What is to serve.
+    /// The node or site to resume.
     pub place: Place,
 }
 
-/// Goes on with one node.
+/// Disaster recovery: continues the cluster with a single surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refound {
-    /// The cluster's id from now on: nodes that come back with the old one are refused.
+    /// The new cluster ID. Nodes that return with the old ID are refused.
     pub cluster: ClusterId,
-    /// The node that is left.
+    /// The surviving node.
     pub node: NodeId,
-    /// Cells that it has. Every other one is gone for good, also one that the end of its log only begins.
+    /// The cells of which the node has a replica. All other cells are abandoned, including any that
+    /// the tail of the node's log creates.
     pub kept: BTreeSet<CellId>,
 }
 
-/// Prepares where cells are to vote.
+/// A request to stage a change to the sites where cells have voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageLayout {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// What is to be otherwise.
+    /// The change to stage.
     pub change: LayoutChange,
 }
 
-/// A change of what is staged.
+/// A change to the staged layout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LayoutChange {
-    /// A cell votes at these sites.
+    /// Sets the sites where a cell has voters.
     Assign {
-        /// The cell.
+        /// The cell to place.
         cell: CellId,
-        /// Three or five, its home among them; none leaves the choice to the cluster.
+        /// Three or five sites, including the cell's home site. An empty set lets the cluster
+        /// choose.
         sites: BTreeSet<SiteId>,
     },
-    /// Everything as it was in an earlier version.
+    /// Stages a copy of an earlier layout.
     Restore {
-        /// The version; 0 is what the cluster had arranged before the first one.
+        /// The version to restore. Version 0 is the automatic placement before the first layout was
+        /// applied.
         version: u64,
     },
-    /// Everything as it is.
+    /// Discards the staged changes.
     Discard,
 }
 
-/// Brings what was staged into force.
+/// A request to activate the staged layout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplyLayout {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// The version that is staged, as the operator saw it.
+    /// The staged version that the operator reviewed. The request is refused if another version is
+    /// staged.
     pub version: u64,
 }
 
-/// Creates a cell.
+/// A request to create a cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateCell {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The principal that made the request.
     pub by: StaffId,
-    /// Its name, `main` or `fra-c1`; at most 128 bytes, never used twice.
+    /// The cell's name, such as `main` or `fra-c1`. At most 128 bytes, and never reused.
     pub name: String,
-    /// Where its leader is preferred; a site of `members`.
+    /// The cell's home site, where its leader should run. It must be one of the sites in `members`.
     pub home: SiteId,
-    /// The first voters: one node per site.
+    /// The initial voters, one node per site.
     pub members: BTreeMap<SiteId, NodeId>,
 }
 
-/// Gives a cell up for good.
+/// A request to permanently abandon a cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GiveUpCell {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// The cell.
+    /// The cell to abandon.
     pub cell: CellId,
 }
 
-/// The voters of a cell after a change.
+/// The voters of a cell after a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlaceCell {
-    /// The cell.
+    /// The ID of the cell.
     pub cell: CellId,
-    /// Its voters from now on: one node per site.
+    /// The primary voter at each site.
     pub members: BTreeMap<SiteId, NodeId>,
-    /// A second voter at some of these sites.
+    /// The secondary voter at each site that has two voters.
     pub deputies: BTreeMap<SiteId, NodeId>,
 }
 
 impl PlaceCell {
-    /// Everybody who votes from now on.
+    /// Returns all voters, primary and secondary.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.values().chain(self.deputies.values()).copied()
     }
 }
 
-/// Brings a new version of the floor plan into force.
+/// A request to activate a new version of the routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplyPlan {
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who asks.
+    /// The operator who made the request.
     pub by: StaffId,
-    /// The version that the change was made against; 0 for the first.
+    /// The version that the change is based on, or 0 if there is no configuration yet.
     pub expected: PlanVersion,
-    /// The plan; the proposer has run `check` on it.
+    /// The new routing configuration. The proposer must have run `validate` on it.
     pub plan: Arc<FloorPlan>,
 }

@@ -1,6 +1,7 @@
-//! What the control machine says to each command.
-//! Promise: reads only; every "no" names its cause.
-//! Not here: changing the state (`state`), judging a plan's content (`check`).
+//! Decides the reply and the events for each control command.
+//!
+//! Decisions only read the state, and every refusal states its cause. `state` applies the events,
+//! and `validate` checks the content of a routing configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::ids::{
     StaffId,
 };
 
-/// Longest time zone name and program version in bytes.
+/// Maximum length of a time zone name or software version, in bytes.
 const WORD_BYTES_MAX: usize = 64;
 
 pub(super) type Decided = Result<(ControlDone, Vec<ControlEvent>), ControlRefusal>;
@@ -65,7 +66,8 @@ pub(super) fn decide(parts: &ControlParts, command: &ControlCommand) -> Decided 
     }
 }
 
-/// Nobody takes a region but the cell that is to have it. Any other one, as in a late copy, is no reason to complain to anybody.
+/// Records a region move only if it is pending and `cell` is its destination. Any other move, such
+/// as a delayed duplicate, is ignored without an error.
 fn decide_move_region(
     parts: &ControlParts,
     region: &SiteId,
@@ -187,7 +189,8 @@ fn decide_join(parts: &ControlParts, cluster: &Cluster, join: &Join) -> Decided 
     Ok((ControlDone::Joined { node: id }, vec![joined]))
 }
 
-/// A node asks again because the first answer was lost; it may listen elsewhere by now.
+/// Handles a retried join whose first reply was lost. The node's addresses may have changed since
+/// then.
 fn repeat_join(id: NodeId, node: &Node, (join, fingerprint): (&Join, u64)) -> Decided {
     if node.fingerprint != fingerprint {
         return Err(ControlRefusal::RequestIdReused {
@@ -204,7 +207,7 @@ fn decide_address(parts: &ControlParts, cluster: &Cluster, moved: &NodeAddress) 
     let node = living_node(parts, moved.node)?;
     check_profile(cluster, moved.profile)?;
     check_addresses(&moved.addresses)?;
-    check_text("program version", &moved.program, WORD_BYTES_MAX)?;
+    check_text("software version", &moved.program, WORD_BYTES_MAX)?;
     let same_program = node.program == moved.program && node.machine == moved.machine;
     if same_program && node.addresses == moved.addresses {
         return Ok((ControlDone::Nothing, Vec::new()));
@@ -277,7 +280,7 @@ fn decide_create_cell(parts: &ControlParts, create: &CreateCell) -> Decided {
             site: create.home.clone(),
         });
     }
-    // A cell for all takes whom it may keep, and nobody else.
+    // A shared cell is exempt: it only accepts customers whose residency allows its sites.
     let cluster = parts.cluster.as_ref();
     if cluster.is_none_or(|cluster| !cluster.one_cell) {
         let residency = parts.residency_at(&create.home);
@@ -390,8 +393,8 @@ fn decide_apply_plan(parts: &ControlParts, apply: &ApplyPlan) -> Decided {
     ))
 }
 
-/// The same id again: the plan itself is compared with the one that the first request left, so
-/// that no hash of a plan enters the state.
+/// Handles a retried apply. The configuration is compared with the version that the first request
+/// stored, so that the state never has to contain a hash of a configuration.
 fn repeat_apply(parts: &ControlParts, apply: &ApplyPlan, done: ControlDone) -> Decided {
     let ControlDone::PlanApplied { version, .. } = done else {
         return Ok((done, Vec::new()));
@@ -408,7 +411,7 @@ fn repeat_apply(parts: &ControlParts, apply: &ApplyPlan, done: ControlDone) -> D
     Ok((done, Vec::new()))
 }
 
-/// A request that its object remembers.
+/// An idempotent request, whose outcome is recorded in the table of its scope.
 pub(super) struct Request<'a> {
     pub(super) place: RequestPlace,
     pub(super) by: &'a StaffId,
@@ -456,7 +459,8 @@ pub(super) fn living_node(parts: &ControlParts, id: NodeId) -> Result<&Node, Con
     match parts.nodes.get(&id) {
         Some(node) if node.removed_wall_ms.is_none() => Ok(node),
         Some(_) => Err(ControlRefusal::NodeRemoved { node: id }),
-        // An id below the counter was given out once; its record has been dropped since.
+        // IDs below the counter were assigned once, so this is a removed node whose record was
+        // pruned.
         None if id < parts.next_node && id >= FIRST_NODE => {
             Err(ControlRefusal::NodeRemoved { node: id })
         }
@@ -474,7 +478,8 @@ fn check_members(
     check_standing(parts, members)
 }
 
-/// A second voter stands beside the first one of its site, and the others are a majority without both.
+/// Checks that each secondary voter shares a site with a different primary voter, and that the cell
+/// has a quorum without that site.
 fn check_deputies(parts: &ControlParts, place: &PlaceCell) -> Result<(), ControlRefusal> {
     check_standing(parts, &place.deputies)?;
     let votes = place.voters().count();
@@ -489,7 +494,7 @@ fn check_deputies(parts: &ControlParts, place: &PlaceCell) -> Result<(), Control
     }
 }
 
-/// Each node must be a living one of the site under which it is listed.
+/// Checks that each node is a current member of the site that it is listed under.
 fn check_standing(
     parts: &ControlParts,
     nodes: &BTreeMap<SiteId, NodeId>,
@@ -521,13 +526,13 @@ fn check_node(
     program: &str,
 ) -> Result<(), ControlRefusal> {
     check_text("time zone", &site.time_zone, WORD_BYTES_MAX)?;
-    check_text("program version", program, WORD_BYTES_MAX)?;
+    check_text("software version", program, WORD_BYTES_MAX)?;
     check_addresses(addresses)
 }
 
 fn check_addresses(addresses: &Addresses) -> Result<(), ControlRefusal> {
     check_text("peer address", &addresses.peer, ADDRESS_BYTES_MAX)?;
-    check_text("api address", &addresses.api, ADDRESS_BYTES_MAX)
+    check_text("API address", &addresses.api, ADDRESS_BYTES_MAX)
 }
 
 pub(super) fn check_text(

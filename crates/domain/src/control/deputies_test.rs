@@ -1,4 +1,4 @@
-//! Claims about second votes of a site in a cell.
+//! Tests for secondary voters, which give a site two votes in a cell.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ const FRA_2: NodeId = NodeId(4);
 const SHA_2: NodeId = NodeId(5);
 const IAD_2: NodeId = NodeId(6);
 
-/// Two nodes at each of three sites, and a cell at home at `fra` in which the first of each votes.
+/// Builds a cluster with two nodes at each of three sites. The first node of each site votes in a
+/// cell whose home site is `fra`.
 fn six_nodes() -> Bench {
     let mut bench = Bench::with_cell();
     ["fra", "sha", "iad"]
@@ -39,13 +40,13 @@ fn place(bench: &mut Bench, deputies: &[(&str, NodeId)]) -> ControlReply {
     bench.ask(ControlCommand::PlaceCell(placed))
 }
 
-/// Who is to vote in the cell.
+/// Returns the desired voters of the cell.
 fn wanted(bench: &Bench) -> Vec<NodeId> {
     let wanted = wanted_voters(bench.control.parts(), FIRST_CELL);
     wanted.into_iter().collect()
 }
 
-/// The ways from home to the two other sites.
+/// Records the round-trip times from the home site to the other two sites.
 fn measure(bench: &mut Bench, sha_ms: u32, iad_ms: u32) {
     let measured = ControlCommand::MeasureSite {
         site: site("fra"),
@@ -64,29 +65,29 @@ fn retire(bench: &mut Bench, node: NodeId, successor: Option<NodeId>) -> Control
 }
 
 #[test]
-fn two_nodes_vote_at_home_and_at_the_site_that_is_nearest_and_one_at_the_farthest() {
+fn home_and_nearest_site_get_secondary_voters() {
     let mut bench = six_nodes();
     measure(&mut bench, 12, 90);
     let near_sha = [FRA, SHA, IAD, FRA_2, SHA_2];
     assert_eq!(wanted(&bench), near_sha);
     bench.place(&near_sha);
     measure(&mut bench, 95, 90);
-    assert_eq!(wanted(&bench), near_sha, "the other is hardly nearer");
+    assert_eq!(wanted(&bench), near_sha, "the other site is only slightly closer");
     measure(&mut bench, 190, 90);
     assert_eq!(wanted(&bench), [FRA, SHA, IAD, FRA_2, IAD_2]);
 }
 
 #[test]
-fn three_nodes_vote_until_two_sites_have_another_one() {
+fn cell_keeps_three_voters_until_two_sites_have_two_nodes() {
     let mut bench = Bench::with_cell();
     bench.join_again("fra");
-    assert_eq!(wanted(&bench), [FRA, SHA, IAD], "four survive no more");
+    assert_eq!(wanted(&bench), [FRA, SHA, IAD], "four voters tolerate no more failures than three");
     bench.join_again("sha");
     assert_eq!(wanted(&bench), [FRA, SHA, IAD, FRA_2, SHA_2]);
 }
 
 #[test]
-fn a_site_with_a_silent_node_gets_no_second_vote_and_keeps_the_one_that_it_has() {
+fn degraded_site_keeps_but_does_not_gain_secondary_voter() {
     let mut bench = six_nodes();
     measure(&mut bench, 12, 90);
     let (site, state) = (site("sha"), SiteState::Degraded);
@@ -99,7 +100,7 @@ fn a_site_with_a_silent_node_gets_no_second_vote_and_keeps_the_one_that_it_has()
 }
 
 #[test]
-fn the_second_vote_of_a_site_that_is_to_be_empty_goes_to_another_site() {
+fn secondary_vote_moves_away_from_drained_site() {
     let mut bench = six_nodes();
     bench.place(&[FRA, SHA, IAD, FRA_2, SHA_2]);
     let drain = ControlCommand::Drain(Drain {
@@ -109,25 +110,25 @@ fn the_second_vote_of_a_site_that_is_to_be_empty_goes_to_another_site() {
         reason: "new disks".to_owned(),
         spread_ms: 0,
     });
-    bench.ask(drain).expect("others lead");
+    bench.ask(drain).expect("other nodes can lead");
     assert_eq!(wanted(&bench), [FRA, SHA, IAD, SHA_2, IAD_2]);
 }
 
 #[test]
-fn a_second_voter_takes_the_place_of_the_first_that_leaves() {
+fn secondary_voter_replaces_decommissioned_primary() {
     let mut bench = six_nodes();
     bench.place(&[FRA, SHA, IAD, FRA_2, SHA_2]);
     bench.join_site("lon");
     let (node, successor) = (FRA_2, NodeId(7));
     let elsewhere = ControlRefusal::NotASuccessor { node, successor };
     let asked = retire(&mut bench, node, Some(successor));
-    assert_eq!(asked, Err(elsewhere), "a second vote stays at its site");
+    assert_eq!(asked, Err(elsewhere), "a secondary vote stays at its site");
     assert_eq!(retire(&mut bench, FRA, None), Ok(ControlDone::Nothing));
     assert_eq!(wanted(&bench), [SHA, IAD, FRA_2, SHA_2, IAD_2]);
 }
 
 #[test]
-fn no_two_nodes_are_to_follow_each_other() {
+fn two_nodes_cannot_be_each_others_successor() {
     let mut bench = six_nodes();
     bench.join_site("lon");
     let first = retire(&mut bench, SHA, Some(SHA_2));
@@ -135,11 +136,11 @@ fn no_two_nodes_are_to_follow_each_other() {
     let (node, successor) = (SHA_2, SHA);
     let refused = ControlRefusal::NotASuccessor { node, successor };
     let back = retire(&mut bench, node, Some(successor));
-    assert_eq!(back, Err(refused), "it votes in no cell yet");
+    assert_eq!(back, Err(refused), "refused even though it is not a voter yet");
 }
 
 #[test]
-fn a_second_vote_stands_beside_a_first_one_and_no_site_decides_alone() {
+fn secondary_voter_needs_primary_and_no_site_may_have_majority() {
     let mut bench = six_nodes();
     bench.join_site("lon");
     let no_deputy = |name| Err(ControlRefusal::NoDeputyAt { site: site(name) });
@@ -164,7 +165,7 @@ fn a_second_vote_stands_beside_a_first_one_and_no_site_decides_alone() {
 }
 
 #[test]
-fn a_second_voter_is_not_taken_out_and_is_none_once_one_node_goes_on_alone() {
+fn secondary_voter_cannot_be_removed_and_becomes_primary_after_forced_recovery() {
     let mut bench = six_nodes();
     bench.place(&[FRA, SHA, IAD, FRA_2, SHA_2]);
     let removed = bench.ask(ControlCommand::RemoveNode(RemoveNode {
@@ -184,7 +185,7 @@ fn a_second_voter_is_not_taken_out_and_is_none_once_one_node_goes_on_alone() {
     };
     bench
         .ask(ControlCommand::Refound(refound))
-        .expect("goes on");
+        .expect("the node is a member");
     let cell = &bench.control.parts().cells[&FIRST_CELL];
     assert_eq!(cell.members, BTreeMap::from([(site("sha"), SHA_2)]));
     assert!(cell.voters().eq([SHA_2]));

@@ -1,6 +1,7 @@
-//! How far sites are from each other, so that cells vote near their homes.
-//! Promise: pure; a busy moment or a slightly longer way moves no vote.
-//! Not here: measuring (`node`), choosing who votes (`placement`).
+//! Round-trip times (RTTs) between sites, used to place a cell's voters close to its home site.
+//!
+//! The logic is pure. A latency spike or a small difference never moves a vote. The `control-plane`
+//! crate takes the measurements, and `placement` chooses the voters.
 
 use std::collections::BTreeMap;
 
@@ -10,30 +11,35 @@ use super::reply::{ControlDone, ControlEvent, ControlRefusal};
 use super::state::ControlParts;
 use crate::ids::SiteId;
 
-/// Round trips from one site to others, in milliseconds.
+/// The round-trip times from one site to each other site, in milliseconds.
 pub type Away = BTreeMap<SiteId, u32>;
 
-/// Ways that differ by less are as long as each other, in milliseconds, a quarter of the shorter one added.
+/// Two RTTs count as equal unless they differ by more than this many milliseconds plus a quarter of
+/// the shorter one.
 const SAME_MS: u32 = 10;
 
-/// A way that has changed is recorded after this, in milliseconds.
+/// How long a changed RTT must persist before it is recorded, in milliseconds.
 const LASTS_MS: u64 = 3_600_000;
 
-/// Whether a way is so much shorter than another one that it is worth a move.
+/// Returns true if `one_ms` is enough shorter than `other_ms` to justify moving a vote.
 pub fn is_much_shorter(one_ms: u32, other_ms: u32) -> bool {
     let margin_ms = SAME_MS.saturating_add(one_ms / 4);
     one_ms.saturating_add(margin_ms) < other_ms
 }
 
 impl ControlParts {
-    /// The round trip between two sites in milliseconds, if either has measured it.
+    /// Returns the round-trip time between two sites in milliseconds, if either site has measured
+    /// it.
     pub fn away_ms(&self, one: &SiteId, other: &SiteId) -> Option<u32> {
         let measured = |from, to| self.sites.get(from)?.away_ms.get(to).copied();
         measured(one, other).or_else(|| measured(other, one))
     }
 
-    /// Sites whose ways, as measured now, are others than those that are recorded, with all their ways. None while all sites
-    /// vote in each cell and not all of them can vote twice: nothing depends on it.
+    /// Returns the sites whose measured RTTs differ significantly from the recorded ones, each with
+    /// its full set of RTTs.
+    ///
+    /// The result is empty while placement does not depend on RTTs: every site votes in every cell,
+    /// and there are too few nodes for all sites to have two voters.
     fn new_ways(&self, measured: &BTreeMap<SiteId, Away>) -> BTreeMap<SiteId, Away> {
         let all_vote = self.living_sites().count() <= VOTING_SITES_MIN;
         if all_vote && self.living_nodes().count() < 2 * VOTING_SITES_MIN {
@@ -49,7 +55,7 @@ impl ControlParts {
             };
             let mut ways_there = ways.iter().filter(|(to, _)| self.sites.contains_key(*to));
             ways_there.any(is_news).then(|| {
-                // A site that is silent at present is where it was.
+                // Keep the recorded RTT of a site that is currently unreachable.
                 let mut all = known.clone();
                 all.extend(ways.clone());
                 (id.clone(), all)
@@ -59,16 +65,18 @@ impl ControlParts {
     }
 }
 
-/// Finds ways that are to be recorded.
+/// Debounces RTT measurements and decides when to record them.
 #[derive(Debug, Default)]
 pub struct Ways {
-    /// Since when each site's are others than recorded.
+    /// For each site, when its RTTs first differed from the recorded ones.
     since: BTreeMap<SiteId, u64>,
 }
 
 impl Ways {
-    /// A site with all its ways: at once where one was not known, else when they have lasted for an hour, since a vote that
-    /// moves takes a whole replica along. `now_ms` never goes back.
+    /// Returns a site whose RTTs should be recorded now, with its full set of RTTs.
+    ///
+    /// A first measurement is recorded immediately. A change must persist for an hour, because
+    /// moving a vote copies a whole replica. `now_ms` must be monotonic.
     pub fn due(
         &mut self,
         parts: &ControlParts,
@@ -128,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cell_votes_at_home_and_at_the_two_sites_that_are_nearest() {
+    fn new_cell_votes_at_home_and_two_nearest_sites() {
         let mut bench = Bench::with_three_sites();
         bench.join_site("lon");
         bench.join_site("syd");
@@ -146,12 +154,12 @@ mod tests {
         assert_eq!(
             at("sha"),
             ["lon", "sha", "syd"],
-            "what is measured comes first"
+            "sites with a measured RTT are preferred"
         );
     }
 
     #[test]
-    fn a_cell_that_runs_moves_a_vote_only_to_a_site_that_is_much_nearer() {
+    fn running_cell_moves_vote_only_to_much_closer_site() {
         let mut bench = Bench::with_cell();
         bench.join_site("lon");
         let voters = |bench: &Bench| names(wanted_members(bench.control.parts(), CellId(1)));
@@ -161,29 +169,29 @@ mod tests {
             "fra",
             &[("iad", 90), ("sha", 220), ("lon", 190)],
         );
-        assert_eq!(voters(&bench), ["fra", "iad", "sha"], "hardly nearer");
+        assert_eq!(voters(&bench), ["fra", "iad", "sha"], "only slightly closer");
         measure(&mut bench, "fra", &[("iad", 90), ("sha", 220), ("lon", 12)]);
         assert_eq!(voters(&bench), ["fra", "iad", "lon"]);
     }
 
     #[test]
-    fn distances_are_recorded_once_and_again_when_a_way_has_changed() {
+    fn rtts_are_recorded_initially_and_after_lasting_change() {
         let mut bench = Bench::with_three_sites();
         let heard = |ms| BTreeMap::from([(site("fra"), ways(&[("sha", ms)]))]);
         let mut ways_seen = Ways::default();
         let mut news =
             |bench: &Bench, ms, at_ms| ways_seen.due(bench.control.parts(), &heard(ms), at_ms);
-        assert_eq!(news(&bench, 220, 0), None, "three sites all vote");
+        assert_eq!(news(&bench, 220, 0), None, "with three sites, placement ignores RTTs");
         bench.join_site("lon");
-        let (from, away) = news(&bench, 220, 1).expect("nothing is known yet");
+        let (from, away) = news(&bench, 220, 1).expect("no RTT is recorded yet");
         assert_eq!((&from, &away), (&site("fra"), &ways(&[("sha", 220)])));
         measure(&mut bench, "fra", &[("sha", 220), ("lon", 12)]);
         assert_eq!(news(&bench, 231, 2), None);
-        assert_eq!(news(&bench, 120, 3), None, "another line may be used");
-        assert_eq!(news(&bench, 220, 4), None, "for a moment");
+        assert_eq!(news(&bench, 120, 3), None, "traffic may be on a temporary route");
+        assert_eq!(news(&bench, 220, 4), None, "the change was temporary");
         assert_eq!(news(&bench, 120, 5), None);
         assert_eq!(news(&bench, 120, 4 + LASTS_MS), None);
-        let (_, away) = news(&bench, 120, 5 + LASTS_MS).expect("it has lasted");
-        assert_eq!(away, ways(&[("sha", 120), ("lon", 12)]), "lon is silent");
+        let (_, away) = news(&bench, 120, 5 + LASTS_MS).expect("the change lasted an hour");
+        assert_eq!(away, ways(&[("sha", 120), ("lon", 12)]), "the RTT to the unreachable site lon is kept");
     }
 }

@@ -1,6 +1,9 @@
-//! Empty places: nodes and sites that lead nothing and serve no clients, because an operator wants it so.
-//! Promise: a place is only emptied while every group has somebody else to lead it.
-//! Not here: who leads instead (`leading`), who votes instead (`placement`), telling clients (`node`).
+//! Draining: an operator takes a node or site out of service, so that it leads no groups and serves
+//! no clients.
+//!
+//! Invariant: a drain is refused unless every group still has a voter that can lead it.
+//! `leadership` chooses the new leaders, `placement` chooses the new voters, and the server
+//! redirects the clients.
 
 use super::command::{Drain, Place, Resume};
 use super::decide::{Decided, Request, check_text, living_node};
@@ -11,28 +14,30 @@ use super::sites::{Lost, SiteState};
 use super::state::{ControlParts, Drained, Node};
 use crate::ids::{NodeId, SiteId};
 
-/// Longest reason in bytes.
+/// Maximum length of a drain reason, in bytes.
 const REASON_BYTES_MAX: usize = 256;
-/// Clients are never sent elsewhere over a longer time, in milliseconds.
+/// Maximum period over which clients are moved off a draining node, in milliseconds.
 const SPREAD_MS_MAX: u64 = 3_600_000;
 
 impl ControlParts {
-    /// Who wants a node empty, or its whole site.
+    /// Returns the drain that applies to a node, either its own or its site's.
     pub fn drained(&self, id: NodeId) -> Option<&Drained> {
         let node = self.nodes.get(&id)?;
         let site = || self.site_drained(node);
         node.drained.as_ref().or_else(site)
     }
 
-    /// Within which time a node's clients are sent elsewhere, in milliseconds: the shorter one, where the node and its site are
-    /// both to be empty. `None` while it takes clients.
+    /// Returns the period over which a node's clients are moved to other nodes, in milliseconds, or
+    /// `None` if the node is not drained. If both the node and its site are drained, the shorter
+    /// period applies.
     pub fn emptied_within_ms(&self, id: NodeId) -> Option<u64> {
         let node = self.nodes.get(&id)?;
         let wanted = node.drained.iter().chain(self.site_drained(node));
         wanted.map(|drained| drained.spread_ms).min()
     }
 
-    /// Whether the whole site of a node is to be empty, and has other nodes: they have clients of the same cells.
+    /// Returns true if the node's whole site is drained and has other nodes, which serve clients of
+    /// the same cells.
     pub fn is_emptied_with_others(&self, id: NodeId) -> bool {
         let own = self.nodes.get(&id);
         own.is_some_and(|own| {
@@ -46,13 +51,13 @@ impl ControlParts {
         self.sites.get(&node.site)?.drained.as_ref()
     }
 
-    /// Whether a node is to lead groups and to take clients.
+    /// Returns true if the node may lead groups and accept clients.
     pub fn serves(&self, id: NodeId) -> bool {
         let known = self.nodes.get(&id);
         known.is_some_and(|node| node.stays()) && self.drained(id).is_none()
     }
 
-    /// Whether a node stands at a site that was declared down.
+    /// Returns true if the node's site has been declared down.
     pub fn is_down_at(&self, id: NodeId) -> bool {
         let site = self
             .nodes
@@ -61,7 +66,8 @@ impl ControlParts {
         site.is_some_and(|site| site.state >= SiteState::Down)
     }
 
-    /// Whether a site is to vote: it neither is away for long, nor was lost for long, nor is to be empty.
+    /// Returns true if the site may have voters: it is not drained, not in an extended outage, and
+    /// not awaiting failback after one.
     pub fn is_to_vote(&self, site: &SiteId) -> bool {
         let known = self.sites.get(site);
         known.is_some_and(|site| {
@@ -70,7 +76,7 @@ impl ControlParts {
         })
     }
 
-    /// Whether no node of a site is to lead or to take clients.
+    /// Returns true if no node of the site may lead groups or accept clients.
     pub(super) fn is_empty_at(&self, site: &SiteId) -> bool {
         let mut nodes = self.living_nodes().filter(|(_, node)| node.site == *site);
         nodes.all(|(id, _)| !self.serves(id))
@@ -136,7 +142,8 @@ fn check_place(parts: &ControlParts, place: &Place) -> Result<(), ControlRefusal
     }
 }
 
-/// Every group must have a voter left that is to lead, at a site that is not down.
+/// Checks that after the drain every group still has a voter that may lead and whose site is not
+/// down.
 fn check_led_without(
     parts: &ControlParts,
     place: &Place,

@@ -1,4 +1,4 @@
-//! Claims about places that are to be empty, about sites that were lost, and about who leads and votes meanwhile.
+//! Tests for drains and site failover, and for their effect on leaders and voters.
 
 use super::command::{Drain, Place, Resume};
 use super::leading::{
@@ -47,7 +47,7 @@ fn declare(bench: &mut Bench, name: &str, state: SiteState) {
     bench.ask(declared).expect("the site exists");
 }
 
-/// Who is to vote in the only cell, whose home is `fra`.
+/// Returns the desired voters of the only cell, whose home site is `fra`.
 fn voters(bench: &Bench) -> Vec<NodeId> {
     let parts = bench.control.parts();
     let wanted = wanted_members(parts, CellId(1));
@@ -65,60 +65,60 @@ fn heir_of(bench: &Bench, leader: NodeId) -> Option<Heir> {
 }
 
 #[test]
-fn a_drained_node_is_led_by_another_at_once_and_serves_again_when_it_is_resumed() {
+fn drained_node_transfers_leadership_immediately_and_serves_after_resume() {
     let mut bench = Bench::with_cell();
     assert!(bench.control.parts().serves(FRA));
     assert_eq!(heir_of(&bench, FRA), None);
     bench
         .ask(drain("d1", Place::Node(FRA)))
-        .expect("is emptied");
+        .expect("the drain is accepted");
     assert!(!bench.control.parts().serves(FRA));
     assert_eq!(heir_of(&bench, FRA), Some(Heir::AtOnce(SHA)));
-    assert_eq!(heir_of(&bench, SHA), None, "home cannot lead");
-    assert_eq!(voters(&bench), [FRA, SHA, IAD], "it goes on voting");
+    assert_eq!(heir_of(&bench, SHA), None, "the home site cannot lead");
+    assert_eq!(voters(&bench), [FRA, SHA, IAD], "the drained node keeps voting");
     bench.ask(resume("r1", Place::Node(FRA))).expect("serves");
     assert!(bench.control.parts().serves(FRA));
     assert_eq!(heir_of(&bench, SHA), Some(Heir::InTime(FRA)));
 }
 
 #[test]
-fn clients_are_sent_elsewhere_within_the_shortest_time_that_was_asked_for() {
+fn shorter_drain_period_applies_when_node_and_site_are_drained() {
     let mut bench = Bench::with_cell();
     let within = |bench: &Bench| bench.control.parts().emptied_within_ms(FRA);
     assert_eq!(within(&bench), None);
     bench
         .ask(drain("d1", Place::Node(FRA)))
-        .expect("is emptied");
+        .expect("the drain is accepted");
     assert_eq!(within(&bench), Some(60_000));
     bench
         .ask(drain_within("d2", at("fra"), 0))
-        .expect("is closed");
+        .expect("the immediate drain is accepted");
     assert_eq!(within(&bench), Some(0));
     bench.ask(resume("r1", at("fra"))).expect("serves");
     assert_eq!(within(&bench), Some(60_000), "the node is still drained");
 }
 
 #[test]
-fn a_site_is_emptied_together_with_others_only_where_it_has_more_nodes() {
+fn site_drain_involves_peers_only_if_site_has_several_nodes() {
     let mut bench = Bench::with_cell();
     let with_others = |bench: &Bench| bench.control.parts().is_emptied_with_others(FRA);
-    bench.ask(drain("d1", at("fra"))).expect("is emptied");
-    assert!(!with_others(&bench), "it is alone there");
+    bench.ask(drain("d1", at("fra"))).expect("the drain is accepted");
+    assert!(!with_others(&bench), "it is the site's only node");
     bench.join_again("fra");
     assert!(with_others(&bench));
     bench.ask(resume("r1", at("fra"))).expect("serves");
     let alone = drain("d2", Place::Node(FRA));
-    bench.ask(alone).expect("is emptied");
-    assert!(!with_others(&bench), "the other one takes clients");
+    bench.ask(alone).expect("the drain is accepted");
+    assert!(!with_others(&bench), "the other node still accepts clients");
 }
 
 #[test]
-fn somebody_is_left_to_lead_every_group() {
+fn refuses_drain_that_leaves_group_without_leader() {
     let mut bench = Bench::with_cell();
-    bench.ask(drain("d1", at("fra"))).expect("two are left");
+    bench.ask(drain("d1", at("fra"))).expect("two sites remain");
     bench
         .ask(drain("d2", Place::Node(SHA)))
-        .expect("one is left");
+        .expect("one site remains");
     let group = "control".to_owned();
     let refused = bench.ask(drain("d3", at("iad")));
     assert_eq!(refused, Err(ControlRefusal::NobodyToLead { group }));
@@ -127,20 +127,20 @@ fn somebody_is_left_to_lead_every_group() {
 }
 
 #[test]
-fn a_site_that_is_down_leads_nothing_while_the_others_are_emptied() {
+fn down_site_does_not_count_as_remaining_leader() {
     let mut bench = Bench::with_cell();
     declare(&mut bench, "sha", SiteState::Down);
-    bench.ask(drain("d1", at("fra"))).expect("one is left");
+    bench.ask(drain("d1", at("fra"))).expect("one site remains");
     let group = "control".to_owned();
     let refused = bench.ask(drain("d2", at("iad")));
     assert_eq!(refused, Err(ControlRefusal::NobodyToLead { group }));
 }
 
 #[test]
-fn a_drained_site_gives_its_votes_to_a_site_that_has_none_and_takes_those_at_home_back() {
+fn drained_site_hands_votes_to_spare_site_and_regains_home_votes_on_resume() {
     let mut bench = Bench::with_cell();
-    bench.ask(drain("d1", at("fra"))).expect("is emptied");
-    assert_eq!(voters(&bench), [FRA, SHA, IAD], "nobody else has room");
+    bench.ask(drain("d1", at("fra"))).expect("the drain is accepted");
+    assert_eq!(voters(&bench), [FRA, SHA, IAD], "there is no spare site");
     bench.join_site("lon");
     assert_eq!(voters(&bench), [SHA, IAD, LON]);
     let of_control = control_voters(bench.control.parts());
@@ -153,7 +153,7 @@ fn a_drained_site_gives_its_votes_to_a_site_that_has_none_and_takes_those_at_hom
 }
 
 #[test]
-fn a_site_that_was_down_takes_its_cell_back_when_an_operator_says_so() {
+fn recovered_site_leads_its_cell_again_after_resume() {
     let mut bench = Bench::with_cell();
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::Up);
@@ -164,23 +164,23 @@ fn a_site_that_was_down_takes_its_cell_back_when_an_operator_says_so() {
 }
 
 #[test]
-fn a_site_that_was_lost_leads_only_what_nobody_else_can_until_an_operator_says_so() {
+fn failed_over_site_leads_only_as_last_resort_until_resumed() {
     let mut bench = Bench::with_cell();
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::Up);
     let next =
         |bench: &Bench, near: &[NodeId]| successor(bench.control.parts(), Some(&site("fra")), near);
-    assert_eq!(next(&bench, &[FRA, IAD]), Some(IAD), "not home again");
-    assert_eq!(next(&bench, &[FRA]), Some(FRA), "rather than nobody");
-    assert_eq!(heir_of(&bench, FRA), Some(Heir::InTime(SHA)), "an election");
+    assert_eq!(next(&bench, &[FRA, IAD]), Some(IAD), "no failback before a resume");
+    assert_eq!(next(&bench, &[FRA]), Some(FRA), "better than having no leader");
+    assert_eq!(heir_of(&bench, FRA), Some(Heir::InTime(SHA)), "it hands over leadership that it won in an election");
     let control = heir(bench.control.parts(), FRA, None, &[SHA, IAD]);
     assert_eq!(control, Some(Heir::InTime(SHA)));
     bench
         .ask(drain("d1", Place::Node(SHA)))
-        .expect("is emptied");
+        .expect("the drain is accepted");
     assert_eq!(heir_of(&bench, SHA), Some(Heir::AtOnce(IAD)));
     declare(&mut bench, "iad", SiteState::Degraded);
-    assert_eq!(heir_of(&bench, FRA), None, "nobody is well");
+    assert_eq!(heir_of(&bench, FRA), None, "no other site is healthy");
     bench.ask(resume("r1", at("fra"))).expect("serves");
     assert_eq!(heir_of(&bench, SHA), Some(Heir::AtOnce(FRA)));
     assert_eq!(heir_of(&bench, FRA), None);
@@ -188,11 +188,11 @@ fn a_site_that_was_lost_leads_only_what_nobody_else_can_until_an_operator_says_s
 }
 
 #[test]
-fn a_site_that_was_emptied_before_it_was_switched_off_has_lost_nothing() {
+fn site_drained_before_shutdown_does_not_fail_over() {
     let mut bench = Bench::with_cell();
     bench
         .ask(drain("d1", Place::Node(FRA)))
-        .expect("is emptied");
+        .expect("the drain is accepted");
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::Up);
     assert_eq!(heir_of(&bench, SHA), None, "still drained");
@@ -201,15 +201,15 @@ fn a_site_that_was_emptied_before_it_was_switched_off_has_lost_nothing() {
 }
 
 #[test]
-fn a_node_that_was_emptied_leads_again_when_it_is_resumed_however_long_it_was_off() {
+fn drained_node_leads_after_resume_regardless_of_downtime() {
     let mut bench = Bench::with_cell();
     bench.join_site("lon");
     bench
         .ask(drain("d1", Place::Node(FRA)))
-        .expect("is emptied");
+        .expect("the drain is accepted");
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::GivenUp);
-    assert_eq!(voters(&bench), [SHA, IAD, LON], "others vote meanwhile");
+    assert_eq!(voters(&bench), [SHA, IAD, LON], "other sites vote during the outage");
     declare(&mut bench, "fra", SiteState::Up);
     bench.place(&[SHA, IAD, LON]);
     assert!(voters(&bench).contains(&FRA));
@@ -219,11 +219,11 @@ fn a_node_that_was_emptied_leads_again_when_it_is_resumed_however_long_it_was_of
 }
 
 #[test]
-fn a_site_that_is_given_up_has_others_vote_in_its_place_until_it_is_resumed() {
+fn site_in_extended_outage_loses_votes_until_resumed() {
     let mut bench = Bench::with_cell();
     bench.join_site("lon");
     declare(&mut bench, "iad", SiteState::Down);
-    assert_eq!(voters(&bench), [FRA, SHA, IAD], "it may come back");
+    assert_eq!(voters(&bench), [FRA, SHA, IAD], "the site may still recover");
     declare(&mut bench, "iad", SiteState::GivenUp);
     assert_eq!(voters(&bench), [FRA, SHA, LON]);
     declare(&mut bench, "iad", SiteState::Up);
@@ -233,24 +233,24 @@ fn a_site_that_is_given_up_has_others_vote_in_its_place_until_it_is_resumed() {
 }
 
 #[test]
-fn a_group_goes_home_after_a_minute_and_at_most_once_in_five() {
+fn failback_waits_one_minute_and_repeats_at_most_every_five() {
     assert_eq!((HOME_AFTER_MS, HOME_EVERY_MS), (60_000, 300_000));
     let home = Some(Heir::InTime(FRA));
     let mut homeward = Homeward::default();
     assert_eq!(homeward.due(1, home, 0), None);
     assert_eq!(homeward.due(1, home, 59_999), None);
-    assert_eq!(homeward.due(1, None, 60_000), None, "home was not well");
+    assert_eq!(homeward.due(1, None, 60_000), None, "the home site was unhealthy");
     assert_eq!(homeward.due(1, home, 61_000), None);
     assert_eq!(homeward.due(1, home, 121_000), Some(FRA));
-    assert_eq!(homeward.due(1, home, 122_000), None, "it was tried");
+    assert_eq!(homeward.due(1, home, 122_000), None, "a transfer was just attempted");
     assert_eq!(homeward.due(1, home, 420_999), None);
     assert_eq!(homeward.due(1, home, 421_000), Some(FRA));
     let drained = Some(Heir::AtOnce(SHA));
-    assert_eq!(homeward.due(1, drained, 421_001), Some(SHA), "no pause");
+    assert_eq!(homeward.due(1, drained, 421_001), Some(SHA), "a drain is not delayed");
 }
 
 #[test]
-fn groups_go_home_one_after_the_other_and_leave_a_node_that_is_to_be_empty_at_once() {
+fn failback_is_staggered_but_drain_transfers_are_immediate() {
     let home = Some(Heir::InTime(FRA));
     let mut homeward = Homeward::default();
     assert_eq!([1, 2].map(|group| homeward.due(group, home, 0)), [None; 2]);

@@ -1,7 +1,8 @@
-//! Cells that are gone for good: a majority of their voters never comes back.
-//! Promise: such a cell is no cell any more, and neither its id nor its name is used again; who began or belonged there
-//! begins and belongs in a cell that runs.
-//! Not here: whether it is really gone (an operator says so), how other cells go on without it (`cell::across`).
+//! Abandoning a cell that has permanently lost its quorum.
+//!
+//! An abandoned cell is removed from the topology, and its ID and name are never reused. Its
+//! regions and agents move to a running cell. Only an operator can decide that a cell is lost. The
+//! ACD's `cross_cell` module cleans up the work that other cells shared with it.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +13,17 @@ use super::requests::Fingerprint;
 use super::state::ControlParts;
 use crate::ids::{CellId, SiteId, StaffId};
 
-/// What is remembered of a cell that was given up.
+/// The record that remains of an abandoned cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GivenUp {
-    /// Its name.
+    /// The name of the cell.
     pub name: String,
-    /// Where its leader was preferred.
+    /// The cell's home site.
     pub home: SiteId,
-    /// When it was given up, Unix milliseconds, for display.
+    /// When the cell was abandoned, in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// Who gave it up; `None` where the cluster went on with one node that lacked it.
+    /// The operator who abandoned the cell, or `None` if it was abandoned by `ForceNewCluster`
+    /// because the surviving node had no replica.
     pub by: Option<StaffId>,
 }
 
@@ -54,16 +56,19 @@ pub(super) fn decide(parts: &ControlParts, asked: &GiveUpCell) -> Decided {
 }
 
 impl ControlParts {
-    /// The cell that takes what nobody else does: the first one, which has every region without a cell of its own, or else
-    /// the oldest one that runs.
+    /// Returns the fallback cell: the default cell, which owns every region that has no cell of its
+    /// own, or the oldest running cell if the default cell is not running.
     pub fn heir(&self) -> Option<CellId> {
         let runs = |id: &CellId| self.cells.get(id).is_some_and(|cell| cell.running);
         let first = self.buckets.first.filter(runs);
         first.or_else(|| self.cells.keys().copied().find(runs))
     }
 
-    /// The cell that is the fittest now to take a region: the heir, or another one that runs where all that its customers write may be
-    /// kept. Where there is none the heir serves those who may be there. Asked when an heir is named (`heirs`), and never again.
+    /// Chooses the cell that should take over a region: the fallback cell if it satisfies the
+    /// region's residency, or else another running cell that does. If none does, the fallback cell
+    /// serves the accounts whose residency allows it.
+    ///
+    /// This is evaluated once, when the successor is assigned (see `lineage`).
     pub(super) fn heir_of(&self, region: &SiteId) -> Option<CellId> {
         let (heir, residency) = (self.heir(), self.residency_at(region));
         let others = self.cells.keys().copied();
@@ -74,13 +79,13 @@ impl ControlParts {
         fit.next().or(heir)
     }
 
-    /// Whether a cell was given up.
+    /// Returns true if the cell was abandoned.
     pub fn is_given_up(&self, cell: CellId) -> bool {
         self.given_up.contains_key(&cell)
     }
 
-    /// The name of the next cell of a site. Names of cells that were given up stay with them, and a cell that is at home
-    /// elsewhere by now keeps its own.
+    /// Returns an unused name for the next cell of a site. Abandoned cells keep their names, as do
+    /// cells that moved to another home site.
     pub fn next_cell_name(&self, home: &SiteId) -> String {
         let before = self.given_up.values().filter(|gone| gone.home == *home);
         let mut names = (before.count() + 1..).map(|number| format!("{home}-c{number}"));
@@ -90,7 +95,8 @@ impl ControlParts {
         names.find(|name| !had.contains(name)).unwrap_or_default()
     }
 
-    /// Takes cells out for good. Their regions follow one by one, as soon as a cell has taken each.
+    /// Permanently removes `cells`. Each of their regions moves later, when its successor has taken
+    /// it over.
     pub(super) fn give_up(&mut self, cells: &BTreeSet<CellId>, by: Option<&StaffId>) {
         let before = self.clone();
         for id in cells {
@@ -105,8 +111,9 @@ impl ControlParts {
             };
             self.given_up.insert(*id, gone);
         }
-        // A region that was on its way to such a cell may have been let go already. So it counts as having been there, and its
-        // heir takes it, though that is the cell which let it go.
+        // If a region was moving to an abandoned cell, its previous owner may have released it
+        // already. Treat the move as complete, so that the successor takes the region over even if
+        // the successor is that previous owner.
         let under_way = before.regions_to_move();
         for (region, from, to) in under_way.filter(|(.., to)| cells.contains(to)) {
             self.buckets.give_region(&region, to);

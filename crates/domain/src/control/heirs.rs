@@ -1,40 +1,45 @@
-//! Who takes a region whose cell was given up, and which cells have had its customers before.
-//! Promise: one heir is named, and nobody chooses anew until it has the region or is given up itself; a cell that may have something
-//! open of the region's customers is not forgotten as long as it is there.
-//! Not here: who is fit to be the heir (`given_up`), asking the cells (`node`).
+//! Region lineage: the successor of a region whose cell was abandoned, and the cells that owned the
+//! region before.
 //!
-//! What makes one cell fitter than another changes with floor plans, layouts and new cells. An heir that was chosen anew would begin
-//! with customers who have begun at the first one by then.
+//! Invariants: once a successor is assigned, it does not change until it has taken over the region
+//! or is itself abandoned. A previous owner, which may still have open conversations of the
+//! region's customers, is remembered as long as it exists. `abandon` chooses the successor, and the
+//! `control-plane` crate runs the handover.
+//!
+//! The best candidate can change with the routing configuration, the layout and new cells. If the
+//! successor changed too, the new one could open conversations for customers who already have one
+//! in the first.
 
 use std::collections::BTreeSet;
 
 use super::state::ControlParts;
 use crate::ids::{CellId, SiteId};
 
-/// The cells of a region beside the one that the map names.
+/// The cells related to a region other than its current owner in the bucket map.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Descent {
-    /// The one that is to take it, since its own was given up.
+    /// The cell that will take over the region because its owner was abandoned.
     pub heir: Option<CellId>,
-    /// Those that have had it, and may have something open of its customers.
+    /// The previous owners, which may still have open conversations of the region's customers.
     pub earlier: BTreeSet<CellId>,
 }
 
 impl ControlParts {
-    /// The cell that is to take a region whose own was given up.
+    /// Returns the assigned successor of a region whose cell was abandoned.
     pub(super) fn named_heir(&self, region: &SiteId) -> Option<CellId> {
         let heir = self.descents.get(region)?.heir?;
         self.cells.contains_key(&heir).then_some(heir)
     }
 
-    /// The cells beside one that have had a region's customers, and may have something open of them.
+    /// Returns the region's previous owners other than `except`. They may still have open
+    /// conversations of its customers.
     pub fn earlier_cells(&self, region: &SiteId, but: CellId) -> Vec<CellId> {
         let descent = self.descents.get(region).into_iter();
         let earlier = descent.flat_map(|descent| &descent.earlier).copied();
         earlier.filter(|cell| *cell != but).collect()
     }
 
-    /// Names an heir for each region whose cell was given up and that has none.
+    /// Assigns a successor to each region whose cell was abandoned and that has no successor yet.
     pub(super) fn name_heirs(&mut self) {
         let regions = self.buckets.regions.keys();
         let lost = regions.filter(|region| {
@@ -48,7 +53,7 @@ impl ControlParts {
         }
     }
 
-    /// A region has another cell from now on.
+    /// Makes `cell` the owner of a region.
     pub(super) fn move_region(&mut self, region: &SiteId, cell: CellId) {
         let before = self.clone();
         let from = before.buckets.cell_of_region(region);
@@ -58,7 +63,7 @@ impl ControlParts {
         self.keep_left_behind(&before);
     }
 
-    /// A region has come from one cell to another.
+    /// Records in the lineage that a region moved from one cell to another.
     pub(super) fn note_descent(&mut self, region: &SiteId, (from, to): (Option<CellId>, CellId)) {
         let descent = self.descents.entry(region.clone()).or_default();
         descent.heir = None;
@@ -67,7 +72,7 @@ impl ControlParts {
         self.forget_lost_cells();
     }
 
-    /// What was open in a cell that was given up is gone with it.
+    /// Removes abandoned cells from all lineages, since their open conversations are lost.
     pub(super) fn forget_lost_cells(&mut self) {
         let cells = &self.cells;
         self.descents.retain(|_, descent| {

@@ -1,5 +1,5 @@
-//! Claims about a region whose cell changes, and is lost, while a customer writes: in whatever order it happens, with the real machines
-//! of the control group and of the cells.
+//! Explores every interleaving of a region move, the loss of a cell and a customer's message, using
+//! the real control and ACD state machines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use crate::ids::{
 };
 use crate::plan::{FloorPlan, Residency, VersionedPlan};
 
-/// Has the region at first, and may not keep what all of its customers write.
+/// The region's initial owner. It does not satisfy the residency of all of the region's accounts.
 const ONE: CellId = CellId(1);
-/// The region's own.
+/// The cell of the region's own site.
 const TWO: CellId = CellId(2);
-/// May keep everything, and does not run yet.
+/// A cell that satisfies every residency but is not running yet.
 const THREE: CellId = CellId(3);
 
-/// One thing that happens.
+/// An event in the scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// The control group's leader asks cells for the next move, or records it.
+    /// The control group's leader runs the handover for the next move, or records a finished one.
     Leads,
-    /// It is replaced by one that knows nothing of what it was about.
+    /// A new control leader takes over and knows nothing of the handover in progress.
     Replaced,
-    /// The region's own cell is lost and given up.
+    /// The region's own cell is lost and abandoned.
     GivenUp,
-    /// The third cell runs from now on.
+    /// The third cell starts running.
     Runs,
-    /// The customer writes at an edge that has the newest map.
+    /// The customer sends a message through an edge that has the latest bucket map.
     Writes,
 }
 
-/// How often each happens.
+/// How many times each step occurs.
 const STEPS: [(Step, usize); 5] = [
     (Step::Leads, 4),
     (Step::Replaced, 1),
@@ -65,7 +65,8 @@ fn request(id: &str) -> RequestId {
     RequestId::new(id).expect("well formed")
 }
 
-/// Two accounts of one region: what customers of one write may be kept at three sites alone.
+/// Returns a configuration with two channel accounts in one region, one of which is restricted to
+/// three sites.
 fn plan() -> FloorPlan {
     let mut plan = small_plan();
     let mut bound = plan.accounts[&web()].clone();
@@ -118,12 +119,13 @@ fn control(plan: &Arc<FloorPlan>) -> Control {
     })
 }
 
-/// The control group and the cells that are not lost.
+/// The control state machine and the surviving cells.
 #[derive(Clone)]
 struct World {
     control: Control,
     cells: BTreeMap<CellId, Cell>,
-    /// This cell has taken the region, which is not recorded yet.
+    /// A region and the cell that has taken it over, if the control group has not recorded the move
+    /// yet.
     taken: Option<(SiteId, CellId)>,
     written: u64,
 }
@@ -149,14 +151,14 @@ impl World {
                 Command::RaiseVersion(MOVES_SINCE),
                 Command::HoldBuckets(Arc::new(held)),
             ] {
-                world.log(id, command).expect("it is done");
+                world.log(id, command).expect("the command succeeds");
             }
         }
         world
     }
 
     fn log(&mut self, cell: CellId, command: Command) -> Reply {
-        let cell = self.cells.get_mut(&cell).expect("it is not lost");
+        let cell = self.cells.get_mut(&cell).expect("the cell exists");
         let index = LogIndex(cell.state().meta().applied.0 + 1);
         let entry = Entry {
             at: CellTime(0),
@@ -174,7 +176,7 @@ impl World {
             command,
         };
         let reply = self.control.apply(index, &entry).reply;
-        reply.expect("it is done");
+        reply.expect("the command succeeds");
     }
 
     fn happen(&mut self, step: Step) {
@@ -201,7 +203,8 @@ impl World {
         }
     }
 
-    /// What the control group's leader and the cells say to each other before a move is recorded.
+    /// Runs the handover between the control group's leader and the cells that precedes the
+    /// recording of a move.
     fn ask_cells(&mut self) {
         let parts = self.control.parts();
         let Some((region, from, to)) = parts.region_to_move() else {
@@ -214,7 +217,7 @@ impl World {
         };
         for cell in givers {
             let given = self.log(cell, Command::GiveRegion(region.clone()));
-            given.expect("it lets go");
+            given.expect("the cell releases the region");
             let state = self.cells[&cell].state();
             let told = (0..state.customer_parts()).flat_map(|part| match is_gone {
                 true => state.open_customers(part, &region),
@@ -230,7 +233,7 @@ impl World {
             whole: true,
         };
         let taken = self.log(to, Command::TakeRegion(Arc::new(whole)));
-        taken.expect("it takes the region");
+        taken.expect("the cell takes over the region");
         self.taken = Some((region, to));
     }
 
@@ -247,11 +250,11 @@ impl World {
             whole: false,
         };
         let taken = self.log(to, Command::TakeRegion(Arc::new(part)));
-        taken.expect("it is told");
+        taken.expect("the cell accepts the customer list");
     }
 
-    /// The customer writes at an edge that believes this cell to be home. One that knows of an earlier cell asks there first.
-    /// Whether the message is taken.
+    /// Sends a customer message through an edge that routes to `cell`, and returns whether it was
+    /// accepted. A cell that knows of a previous owner tries that cell first.
     fn write_at(&mut self, cell: CellId) -> bool {
         let Some(found) = self.cells.get(&cell) else {
             return false;
@@ -269,7 +272,7 @@ impl World {
         self.log(cell, Command::Open(open)).is_ok()
     }
 
-    /// Conversations that are open in all cells together.
+    /// Returns the number of open conversations in all cells.
     fn open(&self) -> usize {
         let cells = self.cells.values();
         let all = cells.flat_map(|cell| cell.state().conversations());
@@ -277,13 +280,14 @@ impl World {
     }
 }
 
-/// Goes on in every order. Wherever it stops, edges that know an older map ask any cell.
+/// Explores all orders of the remaining steps. After each prefix, it also sends a message to every
+/// cell, as edges with stale bucket maps would.
 fn go_on(world: &World, left: &[(Step, usize)], done: &[Step]) {
     let mut asked = world.clone();
     for cell in [ONE, TWO, THREE] {
         asked.write_at(cell);
     }
-    assert!(asked.open() <= 1, "two are open after {done:?}");
+    assert!(asked.open() <= 1, "two conversations are open after {done:?}");
     for (at, (step, times)) in left.iter().enumerate() {
         if *times == 0 {
             continue;
@@ -297,12 +301,12 @@ fn go_on(world: &World, left: &[(Step, usize)], done: &[Step]) {
 }
 
 #[test]
-fn a_customer_has_one_open_conversation_in_whatever_order_a_region_moves_and_its_cell_is_lost() {
+fn customer_has_at_most_one_open_conversation_in_every_interleaving() {
     go_on(&World::new(), &STEPS, &[]);
 }
 
 #[test]
-fn who_was_named_takes_the_region_though_a_fitter_cell_runs_by_then() {
+fn assigned_successor_takes_region_even_if_better_cell_starts() {
     let mut world = World::new();
     for step in [Step::GivenUp, Step::Leads, Step::Writes, Step::Runs] {
         world.happen(step);

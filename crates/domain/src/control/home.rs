@@ -1,6 +1,9 @@
-//! Where a customer's conversations are born and where an agent belongs, as the control state says; who is to move.
-//! Promise: every edge that knows the same map and plan finds the same cell; an agent belongs to one cell at a time.
-//! Not here: asking the cell (`api`), the cell's own word on it (`cell::homes`).
+//! Home cells: determines where a customer's conversations are created, which cell an agent belongs
+//! to, and which regions and agents need to move.
+//!
+//! Invariants: edges with the same bucket map and routing configuration resolve the same cell, and
+//! an agent belongs to one cell at a time. The `api` crate forwards requests to that cell, and the
+//! `acd` crate checks ownership again when it applies them.
 
 use std::collections::BTreeMap;
 
@@ -8,42 +11,46 @@ use super::buckets::Bucket;
 use super::state::{Cell, ControlParts};
 use crate::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 
-/// Agents who are asked for at a time.
+/// Maximum number of agents per cell in one batch of moves.
 const AGENTS_MAX: usize = 1_024;
 
-/// An agent's place in a cell.
+/// The assignment of an agent to a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seat {
-    /// The cell.
+    /// The cell that the agent belongs to.
     pub cell: CellId,
-    /// The entry that gave it, 0 where the agent's site alone says it. The cell lets nobody in by an older one.
+    /// The index of the control entry that made the assignment, or 0 if it follows from the agent's
+    /// site alone. It is a fencing token: the cell refuses logins with an older one.
     pub since: LogIndex,
 }
 
-/// Why no cell can be named; all of it passes, so a caller may ask again.
+/// The reason why a customer has no home cell. All reasons are temporary, so the caller can retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoHome {
-    /// There is no floor plan yet, or no cell that keeps the customer.
-    #[error("the first cell is not formed yet")]
+    /// There is no routing configuration yet, or the customer's cell has not been determined yet.
+    #[error("the first cell has not formed yet")]
     Forming,
-    /// No cell that would take the customer is within the account's residency.
-    #[error("no cell is at the sites alone where what this customer writes may be kept")]
+    /// No cell that could accept the customer satisfies the channel account's residency.
+    #[error("no cell is located entirely at the sites where this customer's data may be stored")]
     Outside,
-    /// The map names a cell of which this node knows nothing.
-    #[error("cell {cell}, which holds this customer, is not known here yet")]
+    /// The bucket map refers to a cell that this node does not know.
+    #[error("cell {cell}, which owns this customer, is not known to this node yet")]
     UnknownCell {
-        /// The cell.
+        /// The ID of the unknown cell.
         cell: CellId,
     },
 }
 
 impl ControlParts {
-    /// The cell in which the conversations of a customer are born: that of the customer's bucket in
-    /// the region of the account. An account that the plan lacks has no region; the first cell says so.
+    /// Returns the cell in which a customer's conversations are created: the owner of the
+    /// customer's bucket in the channel account's region. An unknown account has no region and
+    /// resolves to the default cell, which refuses it.
     ///
     /// # Errors
-    /// While no cell runs and the region's own is still to be made: it gets the region then, and nobody asks who was served where
-    /// before. While the map names a cell that this state lacks, or one outside the account's residency.
+    /// Returns `Forming` while no cell is running and the region's own cell has yet to be created,
+    /// because that cell will get the region without a handover. Returns `UnknownCell` if the
+    /// bucket map refers to a cell that is not in this state, and `OutsideResidency` if the cell
+    /// violates the account's residency.
     pub fn home_of(&self, account: &AccountId, customer: &CustomerKey) -> Result<CellId, NoHome> {
         let plan = &self.plans.last().ok_or(NoHome::Forming)?.plan;
         let cell = match plan.accounts.get(account) {
@@ -64,20 +71,22 @@ impl ControlParts {
         }
     }
 
-    /// Whether no other cell will be made for a region that this one has. Its customers need not wait until a cell runs, which
-    /// takes all members: one of them may be lost meanwhile.
+    /// Returns true if `cell` is the final owner of the region, so that no other cell will be
+    /// created for it. The region's customers then need not wait until a cell is running, which
+    /// requires all of its members, one of which may have failed.
     fn keeps(&self, cell: &Cell, region: Option<&SiteId>) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| cluster.one_cell) || region == Some(&cell.home)
     }
 
-    /// Whether none of the cells that there are has run yet.
+    /// Returns true if cells exist but none of them has started running.
     pub(super) fn is_forming(&self) -> bool {
         !self.cells.is_empty() && self.cells.values().all(|cell| !cell.running)
     }
 
-    /// The cell that an agent belongs to: that of the site's region, or the one before until that has let the agent go.
-    /// `None` before the first cell, and for an agent whom the plan lacks.
+    /// Returns the cell that an agent belongs to: the owner of the agent's region, or the previous
+    /// cell until that cell releases the agent. Returns `None` if no cell exists or the agent is
+    /// not in the routing configuration.
     pub fn seat_of(&self, agent: &AgentId) -> Option<Seat> {
         self.seats.get(agent).copied().or_else(|| {
             let since = LogIndex(0);
@@ -85,19 +94,20 @@ impl ControlParts {
         })
     }
 
-    /// The cell that an agent's site says, by the newest plan that has the agent. Nobody belongs to one that was given up.
+    /// Returns the cell for the agent's site in the newest configuration that contains the agent.
+    /// Never returns an abandoned cell.
     fn cell_by_site(&self, agent: &AgentId) -> Option<CellId> {
         let mut plans = self.plans.iter().rev();
         let profile = plans.find_map(|stored| stored.plan.agents.get(agent))?;
         self.cell_for(&profile.site)
     }
 
-    /// The cell that has a region, or its heir where that was given up.
+    /// Returns the cell that owns a region, or the region's successor if that cell was abandoned.
     pub(super) fn cell_for(&self, region: &SiteId) -> Option<CellId> {
         self.standing(Some(region), self.buckets.cell_of_region(region)?)
     }
 
-    /// Who answers for what the map says is a cell's: the region's heir where it was given up.
+    /// Returns `cell`, or its successor for the region if `cell` was abandoned.
     fn standing(&self, region: Option<&SiteId>, cell: CellId) -> Option<CellId> {
         match (self.is_given_up(cell), region) {
             (true, Some(region)) => self.named_heir(region),
@@ -106,13 +116,13 @@ impl ControlParts {
         }
     }
 
-    /// A region whose customers begin elsewhere though its site has a cell, or in a cell that was given up: the region, the
-    /// cell that has them, the one that is to have them.
+    /// Returns the next pending region move as `(region, from, to)`. A region must move if its site
+    /// has a running cell that does not own it yet, or if its cell was abandoned.
     pub fn region_to_move(&self) -> Option<(SiteId, CellId, CellId)> {
         self.regions_to_move().next()
     }
 
-    /// All such regions.
+    /// Returns all pending region moves as `(region, from, to)`.
     pub(super) fn regions_to_move(&self) -> impl Iterator<Item = (SiteId, CellId, CellId)> + '_ {
         self.buckets.regions.keys().filter_map(|region| {
             let from = self.buckets.cell_of_region(region)?;
@@ -121,8 +131,9 @@ impl ControlParts {
             let own = own.map(|(id, _)| *id);
             let to = match self.cells.get(&from) {
                 Some(there) => own.filter(|_| there.running && there.home != *region),
-                // First the heir, which may have had the region before and knows who has something open in it: it tells the
-                // site's next cell.
+                // The region goes to the successor first. That cell may have owned the region
+                // before and knows which customers have open conversations, and it hands that list
+                // to the site's next cell.
                 None => self
                     .named_heir(region)
                     .filter(|_| self.is_given_up(from))
@@ -132,7 +143,8 @@ impl ControlParts {
         })
     }
 
-    /// Agents who belong to another cell than their sites say, by the cell that is to let them go, with their seats there.
+    /// Returns the agents whose cell differs from their site's cell, grouped by the cell that must
+    /// release them. Each agent is listed with the log index of their current placement.
     pub fn agents_to_move(&self) -> BTreeMap<CellId, Vec<(AgentId, LogIndex)>> {
         let mut found = BTreeMap::<CellId, Vec<_>>::new();
         for (agent, seat) in &self.seats {
@@ -150,8 +162,8 @@ impl ControlParts {
         found
     }
 
-    /// Follows a change of where agents belong by their sites. Whoever belonged to a cell stays there until it has let
-    /// them go.
+    /// Updates agent placements after a change to the cells of their sites. An agent stays in the
+    /// current cell until that cell releases them.
     pub(super) fn keep_seats(&mut self, before: &Self) {
         let mut agents: Vec<AgentId> = self.seats.keys().cloned().collect();
         if let Some(stored) = self.plans.last() {
@@ -160,7 +172,7 @@ impl ControlParts {
         for agent in agents {
             let (was, now) = (before.seat_of(&agent), self.cell_by_site(&agent));
             let (Some(seat), Some(now)) = (was, now) else {
-                // No plan that is kept knows the agent any more.
+                // No retained configuration version contains the agent.
                 if now.is_none() {
                     self.seats.remove(&agent);
                 }
@@ -170,15 +182,16 @@ impl ControlParts {
             if moves && !self.is_given_up(seat.cell) {
                 self.seats.insert(agent, seat);
             } else if moves || before.cell_by_site(&agent) != Some(now) {
-                // No cell is there that could let the agent go. Or on the way out, and wanted back: the cell may have let
-                // the agent go already.
+                // Either the previous cell was abandoned and cannot release the agent, or a pending
+                // move was reverted and the cell may have released the agent already. Both cases
+                // need a new placement.
                 let since = self.applied;
                 self.seats.insert(agent, Seat { cell: now, since });
             }
         }
     }
 
-    /// Agents who were let go sit where their sites say.
+    /// Places released agents in the cells of their sites.
     pub(super) fn move_agents(&mut self, agents: &[AgentId]) {
         for agent in agents {
             if let Some(cell) = self.cell_by_site(agent) {

@@ -1,4 +1,4 @@
-//! Claims about the cell in which a customer's conversations are born.
+//! Tests for the home cells of customers and agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,8 @@ fn cell(name: &str) -> Cell {
     }
 }
 
-/// Two cells: the lower half of the buckets of fra is in the first, the upper half in the second.
+/// Returns a state with two cells. The first owns the lower half of the buckets of `fra`, and the
+/// second owns the upper half.
 fn two_cells() -> ControlParts {
     let half = usize::from(BUCKETS / 2);
     let stored = StoredPlan {
@@ -59,20 +60,20 @@ fn two_cells() -> ControlParts {
     }
 }
 
-/// A customer of each half.
+/// Returns one customer from each half of the buckets.
 fn one_of_each() -> (CustomerKey, CustomerKey) {
     let bucket = |name: &CustomerKey| Bucket::of(&small_plan().tenant, &web(), name).number();
     let find = |upper: bool| {
         let mut names = (0..100).map(|n| customer(&format!("c{n}")));
         names
             .find(|name| (bucket(name) >= BUCKETS / 2) == upper)
-            .expect("a hundred customers fall on both halves")
+            .expect("a hundred customers cover both halves")
     };
     (find(false), find(true))
 }
 
 #[test]
-fn two_customers_of_one_account_are_born_in_the_cells_of_their_buckets() {
+fn customers_resolve_to_the_cells_of_their_buckets() {
     let parts = two_cells();
     let (lower, upper) = one_of_each();
     assert_eq!(parts.home_of(&web(), &lower), Ok(ONE));
@@ -80,24 +81,24 @@ fn two_customers_of_one_account_are_born_in_the_cells_of_their_buckets() {
 }
 
 #[test]
-fn before_a_cell_runs_nobody_is_served_whose_region_may_change_hands_without_a_word() {
+fn region_that_may_be_reassigned_is_not_served_until_a_cell_runs() {
     let mut parts = two_cells();
     for cell in parts.cells.values_mut() {
         cell.running = false;
     }
-    parts.cells.get_mut(&TWO).expect("it is there").home = sha();
+    parts.cells.get_mut(&TWO).expect("the cell exists").home = sha();
     let (lower, upper) = one_of_each();
-    assert_eq!(parts.home_of(&web(), &lower), Ok(ONE), "it is at home");
+    assert_eq!(parts.home_of(&web(), &lower), Ok(ONE), "the cell's home is the customer's region");
     assert_eq!(parts.home_of(&web(), &upper), Err(NoHome::Forming));
-    parts.cells.get_mut(&ONE).expect("it is there").running = true;
+    parts.cells.get_mut(&ONE).expect("the cell exists").running = true;
     assert_eq!(parts.home_of(&web(), &upper), Ok(TWO));
 }
 
 #[test]
-fn a_cell_for_all_serves_every_region_before_all_of_its_members_take_part() {
+fn shared_cell_serves_every_region_before_it_is_running() {
     let mut parts = two_cells();
     parts.cells.remove(&TWO);
-    let main = parts.cells.get_mut(&ONE).expect("it is there");
+    let main = parts.cells.get_mut(&ONE).expect("the cell exists");
     (main.running, main.home) = (false, sha());
     let (lower, _) = one_of_each();
     for (one_cell, home) in [(false, Err(NoHome::Forming)), (true, Ok(ONE))] {
@@ -112,11 +113,11 @@ fn a_cell_for_all_serves_every_region_before_all_of_its_members_take_part() {
 }
 
 #[test]
-fn what_the_cells_are_told_to_hold_is_what_the_map_says() {
+fn held_buckets_match_bucket_map() {
     let parts = two_cells();
     let (one, two) = (parts.buckets.held_by(ONE), parts.buckets.held_by(TWO));
     let holders = |number| {
-        let bucket = Bucket::numbered(number).expect("below the bound");
+        let bucket = Bucket::numbered(number).expect("the number is in range");
         (one.holds(&fra(), bucket), two.holds(&fra(), bucket))
     };
     let seen: BTreeSet<_> = (0..BUCKETS / 2).map(holders).collect();
@@ -124,13 +125,13 @@ fn what_the_cells_are_told_to_hold_is_what_the_map_says() {
     let seen: BTreeSet<_> = (BUCKETS / 2..BUCKETS).map(holders).collect();
     assert_eq!(seen, BTreeSet::from([(false, true)]));
     let elsewhere = SiteId::new("unheard-of").expect("well formed");
-    let any = Bucket::numbered(7).expect("below the bound");
-    assert!(one.holds(&elsewhere, any), "the first cell holds the rest");
+    let any = Bucket::numbered(7).expect("the number is in range");
+    assert!(one.holds(&elsewhere, any), "the default cell owns unlisted regions");
     assert!(!two.holds(&elsewhere, any));
 }
 
 #[test]
-fn a_cell_that_this_node_does_not_know_is_nobodys_home_yet() {
+fn unknown_cell_is_not_resolved_as_home() {
     let mut parts = two_cells();
     parts.cells.remove(&TWO);
     let (lower, upper) = one_of_each();
@@ -142,7 +143,7 @@ fn a_cell_that_this_node_does_not_know_is_nobodys_home_yet() {
 }
 
 #[test]
-fn before_the_first_cell_and_the_first_plan_nobody_is_at_home() {
+fn no_home_cell_before_first_cell_and_config() {
     let (anybody, _) = one_of_each();
     let forming = Err(NoHome::Forming);
     assert_eq!(ControlParts::default().home_of(&web(), &anybody), forming);
@@ -152,7 +153,7 @@ fn before_the_first_cell_and_the_first_plan_nobody_is_at_home() {
 }
 
 #[test]
-fn an_account_that_the_plan_lacks_is_asked_of_the_first_cell_which_says_so() {
+fn unknown_account_resolves_to_default_cell() {
     let other = AccountId::new("web-xx").expect("well formed");
     assert_eq!(two_cells().home_of(&other, &customer("ming")), Ok(ONE));
 }
@@ -161,7 +162,8 @@ fn sha() -> SiteId {
     SiteId::new("sha").expect("well formed")
 }
 
-/// The customers of fra begin in a cell of sha; `ana` is of fra.
+/// Returns a state in which region `fra` is still owned by a cell whose home is `sha`, along with
+/// an agent of `fra`.
 fn late() -> (ControlParts, AgentId) {
     let mut parts = two_cells();
     parts.cluster = Some(Cluster {
@@ -172,7 +174,7 @@ fn late() -> (ControlParts, AgentId) {
     });
     let everybody = usize::from(BUCKETS);
     parts.buckets.regions = BTreeMap::from([(fra(), vec![ONE; everybody])]);
-    parts.cells.get_mut(&ONE).expect("it is there").home = sha();
+    parts.cells.get_mut(&ONE).expect("the cell exists").home = sha();
     let plan = &parts.plans[0].plan;
     let mut agents = plan.agents.iter();
     let (agent, _) = agents.find(|(_, agent)| agent.site == fra()).expect("one");
@@ -189,16 +191,16 @@ fn asked(parts: ControlParts, commands: Vec<ControlCommand>) -> ControlParts {
             command,
         };
         let index = LogIndex(control.parts().applied.0 + 1);
-        control.apply(index, &entry).reply.expect("it is done");
+        control.apply(index, &entry).reply.expect("the command succeeds");
     }
     control.parts().clone()
 }
 
 #[test]
-fn a_region_moves_to_the_cell_of_its_site_as_soon_as_that_runs() {
+fn region_moves_to_its_sites_cell_once_that_cell_runs() {
     let (mut parts, _) = late();
     assert_eq!(parts.region_to_move(), Some((fra(), ONE, TWO)));
-    parts.cells.get_mut(&TWO).expect("it is there").running = false;
+    parts.cells.get_mut(&TWO).expect("the cell exists").running = false;
     assert_eq!(parts.region_to_move(), None);
     let (parts, _) = late();
     let moved = ControlCommand::MoveRegion {
@@ -211,7 +213,7 @@ fn a_region_moves_to_the_cell_of_its_site_as_soon_as_that_runs() {
 }
 
 #[test]
-fn an_agent_belongs_to_one_cell_at_a_time_which_is_the_old_one_until_that_lets_go() {
+fn agent_stays_in_previous_cell_until_released() {
     let (parts, agent) = late();
     let seat = |cell, since| {
         Some(Seat {
@@ -235,12 +237,12 @@ fn an_agent_belongs_to_one_cell_at_a_time_which_is_the_old_one_until_that_lets_g
     assert_eq!(
         parts.seat_of(&agent),
         seat(TWO, 2),
-        "a late copy moves nobody"
+        "a delayed duplicate has no effect"
     );
 }
 
 #[test]
-fn an_agent_whose_site_changes_and_changes_back_gets_a_seat_that_lets_in_again() {
+fn reverted_site_change_gives_agent_a_new_placement() {
     let (parts, agent) = late();
     let plan_with = |site: SiteId, version| {
         let mut plan = small_plan();
@@ -265,7 +267,7 @@ fn an_agent_whose_site_changes_and_changes_back_gets_a_seat_that_lets_in_again()
 }
 
 #[test]
-fn customers_and_agents_of_a_cell_that_is_gone_for_good_go_to_one_that_runs() {
+fn abandoned_cells_customers_and_agents_move_to_running_cell() {
     let (mut parts, agent) = late();
     let everybody = usize::from(BUCKETS);
     parts.buckets = BucketMap {
@@ -277,7 +279,7 @@ fn customers_and_agents_of_a_cell_that_is_gone_for_good_go_to_one_that_runs() {
     assert_eq!(parts.buckets.first, Some(ONE));
     let since = parts.applied;
     let seat = Some(Seat { cell: ONE, since });
-    assert_eq!(parts.seat_of(&agent), seat, "agents go at once");
+    assert_eq!(parts.seat_of(&agent), seat, "agents move immediately");
     let moved = ControlCommand::MoveRegion {
         region: fra(),
         cell: ONE,
@@ -288,14 +290,14 @@ fn customers_and_agents_of_a_cell_that_is_gone_for_good_go_to_one_that_runs() {
     assert_eq!(parts.region_to_move(), None);
     assert!(
         parts.agents_to_move().is_empty(),
-        "nobody is there to let go"
+        "an abandoned cell cannot release agents"
     );
     assert_eq!(parts.cell_name(TWO), "fra-c1");
     assert_eq!(parts.next_cell_name(&fra()), "fra-c2");
 }
 
 #[test]
-fn a_region_on_its_way_to_a_cell_that_is_gone_for_good_is_taken_again_by_the_one_that_may_have_let_it_go()
+fn region_moving_to_abandoned_cell_returns_to_previous_owner()
  {
     let (mut parts, agent) = late();
     let seat = parts.seat_of(&agent);
@@ -304,7 +306,7 @@ fn a_region_on_its_way_to_a_cell_that_is_gone_for_good_is_taken_again_by_the_one
     assert_eq!(
         parts.home_of(&web(), &customer("ming")),
         Ok(ONE),
-        "it serves her if it has not let go"
+        "the previous owner serves the customer unless it released the region"
     );
     assert_eq!(parts.region_to_move(), Some((fra(), TWO, ONE)));
     let moved = ControlCommand::MoveRegion {
@@ -319,7 +321,7 @@ fn a_region_on_its_way_to_a_cell_that_is_gone_for_good_is_taken_again_by_the_one
 }
 
 #[test]
-fn the_next_cell_of_a_site_has_its_region_from_the_one_that_had_it_before() {
+fn new_cell_of_site_takes_region_from_successor() {
     const THREE: CellId = CellId(3);
     let (mut parts, _) = late();
     parts.give_up(&BTreeSet::from([TWO]), None);
@@ -334,15 +336,15 @@ fn the_next_cell_of_a_site_has_its_region_from_the_one_that_had_it_before() {
 }
 
 #[test]
-fn no_other_cell_gets_the_name_of_one_that_is_at_home_elsewhere_by_now() {
+fn cell_name_is_not_reused_after_home_site_changes() {
     let mut parts = two_cells();
     assert_eq!(parts.next_cell_name(&sha()), "sha-c1");
-    parts.cells.get_mut(&TWO).expect("it is there").home = sha();
+    parts.cells.get_mut(&TWO).expect("the cell exists").home = sha();
     assert_eq!(parts.next_cell_name(&fra()), "fra-c2");
 }
 
 #[test]
-fn the_last_cell_that_runs_is_not_given_up_and_what_was_given_up_stays_so() {
+fn abandon_is_idempotent_and_refused_for_last_running_cell() {
     let give_up = |id: &str, cell| {
         ControlCommand::GiveUpCell(GiveUpCell {
             request_id: RequestId::new(id).expect("well formed"),

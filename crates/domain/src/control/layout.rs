@@ -1,6 +1,8 @@
-//! The layout: which sites vote in which cell, where an operator says so.
-//! Promise: changed in two steps; what is applied is what was seen, for each staged content has a version of its own.
-//! Not here: which nodes vote there (`placement`), moving the votes (`node`).
+//! The layout: an operator's explicit choice of the sites where each cell has voters.
+//!
+//! A change is first staged and then applied. Every staged layout has its own version, so an
+//! operator applies exactly what they reviewed. `placement` chooses the nodes at those sites, and
+//! the `control-plane` crate performs the membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,44 +15,46 @@ use super::residency::check_sites;
 use super::state::ControlParts;
 use crate::ids::{CellId, SiteId, StaffId};
 
-/// Layouts that are kept, the one in force among them.
+/// The number of applied layouts that are retained, including the active one.
 pub const LAYOUTS_KEPT: usize = 16;
 
-/// The sites that vote in each cell. What is missing is left to the cluster.
+/// The sites where each cell has voters. The cluster places cells that are not listed
+/// automatically.
 pub type Votes = BTreeMap<CellId, BTreeSet<SiteId>>;
 
-/// A layout with its history.
+/// A version of the layout, with its author and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// Its version. Every change has one, also those that were never applied.
+    /// The version number. Every staged change uses one, even if it is never applied.
     pub version: u64,
-    /// When it was staged, or applied; Unix milliseconds, for display.
+    /// When the layout was staged or applied, in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// Who did.
+    /// The operator who staged or applied the layout.
     pub by: StaffId,
-    /// Its content.
+    /// The voter sites of each cell.
     pub votes: Votes,
 }
 
-/// Layouts past, present and next.
+/// The previous, active and staged layouts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Layouts {
-    /// The version that was given out last; 0 for none.
+    /// The most recently assigned version number, or 0 if there is none.
     pub last: u64,
-    /// What the next one is to be.
+    /// The staged layout, if any.
     pub staged: Option<Layout>,
-    /// Those that were applied, oldest first; the last one is in force.
+    /// The applied layouts, oldest first. The last one is active.
     pub applied: Vec<Layout>,
 }
 
 impl Layouts {
-    /// The votes in force.
+    /// Returns the voter sites of the active layout.
     pub fn votes(&self) -> &Votes {
         const NONE: &Votes = &Votes::new();
         self.applied.last().map_or(NONE, |layout| &layout.votes)
     }
 
-    /// The version in force; 0 while the cluster arranges everything.
+    /// Returns the active version, or 0 if all cells are placed automatically because no layout was
+    /// applied.
     pub fn version(&self) -> u64 {
         self.applied.last().map_or(0, |layout| layout.version)
     }
@@ -60,7 +64,7 @@ impl Layouts {
         self.staged = staged.cloned();
     }
 
-    /// Brings a layout into force. What the cluster had arranged until the first one is kept as version 0.
+    /// Activates a layout. The first call also stores the automatic placement as version 0.
     pub(super) fn apply(&mut self, layout: &Layout, present: impl FnOnce() -> Votes) {
         self.staged = None;
         if self.applied.is_empty() {
@@ -77,7 +81,8 @@ impl Layouts {
     }
 }
 
-/// The state as it would be with the staged layout in force.
+/// Returns the state as it would be if the staged layout were applied, or `None` if nothing is
+/// staged.
 pub fn with_staged(parts: &ControlParts) -> Option<ControlParts> {
     let staged = parts.layouts.staged.clone()?;
     let mut after = parts.clone();
@@ -155,7 +160,7 @@ pub(super) fn apply(parts: &ControlParts, apply: &ApplyLayout) -> Decided {
             staged: staged.map_or(0, |staged| staged.version),
         });
     };
-    // The plan may have changed since it was staged.
+    // The routing configuration may have changed since the layout was staged.
     check_residency(parts, &layout.votes)?;
     let layout = Layout {
         wall_ms: parts.wall_ms,
@@ -172,8 +177,8 @@ fn check_residency(parts: &ControlParts, votes: &Votes) -> Result<(), ControlRef
     votes.try_for_each(|(cell, sites)| check_sites(parts, *cell, sites))
 }
 
-/// Votes that survive the loss of a site, at home among others, and with a node to cast each. None leaves the choice to
-/// the cluster.
+/// Checks that `sites` can survive the loss of one site, includes the cell's home site, and has a
+/// node at each site. An empty set is valid and lets the cluster choose.
 fn check_votes(
     parts: &ControlParts,
     id: CellId,

@@ -1,4 +1,4 @@
-//! Claims about where operators have cells vote.
+//! Tests for operator-defined layouts.
 
 use std::collections::BTreeSet;
 
@@ -41,13 +41,13 @@ fn staged(version: u64) -> ControlReply {
     Ok(ControlDone::Layout { version })
 }
 
-/// Where the only cell, whose home is `fra`, is to vote.
+/// Returns the desired voter sites of the only cell, whose home site is `fra`.
 fn voting(bench: &Bench) -> BTreeSet<SiteId> {
     let wanted = wanted_members(bench.control.parts(), FIRST_CELL);
     wanted.into_keys().collect()
 }
 
-/// Three sites with the votes of a cell, and two without.
+/// Builds a cluster with three sites that vote in a cell and two that do not.
 fn five_sites() -> Bench {
     let mut bench = Bench::with_cell();
     bench.join_site("lon");
@@ -56,7 +56,7 @@ fn five_sites() -> Bench {
 }
 
 #[test]
-fn nothing_moves_until_what_was_seen_is_applied() {
+fn votes_move_only_after_reviewed_version_is_applied() {
     let mut bench = five_sites();
     assert_eq!(assign(&mut bench, "a1", &["fra", "lon", "osl"]), staged(1));
     assert_eq!(voting(&bench), sites(&["fra", "iad", "sha"]));
@@ -69,7 +69,7 @@ fn nothing_moves_until_what_was_seen_is_applied() {
     assert_eq!(apply(&mut bench, "p1", 1), Err(stale));
     assert_eq!(apply(&mut bench, "p2", 2), staged(2));
     assert_eq!(voting(&bench), sites(&["fra", "iad", "osl"]));
-    assert_eq!(apply(&mut bench, "p2", 2), staged(2), "it was done");
+    assert_eq!(apply(&mut bench, "p2", 2), staged(2), "a retry gets the same reply");
     let none = ControlRefusal::LayoutVersionDiffers {
         expected: 2,
         staged: 0,
@@ -78,7 +78,7 @@ fn nothing_moves_until_what_was_seen_is_applied() {
 }
 
 #[test]
-fn votes_that_would_not_survive_a_site_are_refused() {
+fn refuses_layout_that_cannot_survive_site_loss() {
     let mut bench = five_sites();
     for (id, names, refused) in [
         (
@@ -117,10 +117,10 @@ fn votes_that_would_not_survive_a_site_are_refused() {
 }
 
 #[test]
-fn another_site_votes_for_a_chosen_one_that_is_given_up_until_it_is_opened() {
+fn another_site_replaces_assigned_site_in_extended_outage() {
     let mut bench = five_sites();
     assign(&mut bench, "a1", &["fra", "lon", "osl"]).expect("is staged");
-    apply(&mut bench, "p1", 1).expect("is in force");
+    apply(&mut bench, "p1", 1).expect("is applied");
     let mut declare = |state| {
         let site = site("osl");
         bench
@@ -133,15 +133,15 @@ fn another_site_votes_for_a_chosen_one_that_is_given_up_until_it_is_opened() {
     assert_eq!(
         without,
         sites(&["fra", "iad", "lon"]),
-        "a member goes on in its place"
+        "a current voter substitutes for the site"
     );
 }
 
 #[test]
-fn a_cluster_that_goes_on_with_one_node_has_its_votes_at_three_sites_again_when_there_are_three() {
+fn forced_single_node_cluster_grows_to_three_voters_with_three_sites() {
     let mut bench = five_sites();
     assign(&mut bench, "a1", &["fra", "lon", "osl"]).expect("is staged");
-    apply(&mut bench, "p1", 1).expect("is in force");
+    apply(&mut bench, "p1", 1).expect("is applied");
     let cluster = ClusterId::new("again").expect("well formed");
     let node = NodeId(2);
     bench
@@ -163,14 +163,14 @@ fn a_cluster_that_goes_on_with_one_node_has_its_votes_at_three_sites_again_when_
     assert_eq!(
         voting(&bench),
         sites(&["sha"]),
-        "two votes are worse than one"
+        "two voters are less available than one"
     );
     bench.join_again("rom");
     assert_eq!(voting(&bench), sites(&["fra", "rom", "sha"]));
 }
 
 #[test]
-fn whoever_votes_alone_cannot_be_taken_out() {
+fn sole_voter_cannot_be_decommissioned() {
     let mut bench = Bench::with_cell();
     let (cluster, node) = (ClusterId::new("again").expect("well formed"), NodeId(2));
     let refound = ControlCommand::Refound(Refound {
@@ -192,17 +192,17 @@ fn whoever_votes_alone_cannot_be_taken_out() {
 }
 
 #[test]
-fn what_was_in_force_can_be_staged_again_and_what_is_staged_be_dropped() {
+fn earlier_layout_can_be_restored_and_staged_layout_discarded() {
     let mut bench = five_sites();
     assign(&mut bench, "a1", &["fra", "lon", "osl"]).expect("is staged");
     assert_eq!(stage(&mut bench, "d1", LayoutChange::Discard), staged(0));
     assert_eq!(bench.control.parts().layouts.staged, None);
     assign(&mut bench, "a2", &["fra", "lon", "osl"]).expect("is staged");
-    apply(&mut bench, "p1", 2).expect("no version is given twice");
+    apply(&mut bench, "p1", 2).expect("version numbers are not reused");
     let restore = |version| LayoutChange::Restore { version };
     assert_eq!(voting(&bench), sites(&["fra", "lon", "osl"]));
     assert_eq!(stage(&mut bench, "r1", restore(0)), staged(3));
-    apply(&mut bench, "p2", 3).expect("is in force");
+    apply(&mut bench, "p2", 3).expect("is applied");
     assert_eq!(voting(&bench), sites(&["fra", "iad", "sha"]));
     assert_eq!(stage(&mut bench, "r2", restore(2)), staged(4));
     let unknown = ControlRefusal::LayoutNotFound { version: 1 };

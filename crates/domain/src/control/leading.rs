@@ -1,7 +1,9 @@
-//! Where groups are led: at home, not where a site was lost, and by nobody who is to be empty.
-//! Promise: pure; leadership goes where it belongs when that site has been well for a minute, at most once in five, and one
-//! group after the other.
-//! Not here: handing it over (`node`), how sites are (`sites`).
+//! Leader placement: prefers a group's home site, and avoids drained nodes and sites that have
+//! failed over.
+//!
+//! The logic is pure. Leadership fails back after the preferred site has been healthy for a minute,
+//! at most once every five minutes, and one group at a time. The `leader_balancer` module performs
+//! the transfers, and `sites` determines site health.
 
 use std::collections::BTreeMap;
 
@@ -9,25 +11,30 @@ use super::sites::{Lost, SiteState};
 use super::state::{ControlParts, Site};
 use crate::ids::{NodeId, SiteId};
 
-/// Where a group belongs it must have been possible to lead it for this long, in milliseconds.
+/// How long the preferred site must have been able to lead a group before leadership fails back, in
+/// milliseconds.
 pub const HOME_AFTER_MS: u64 = 60_000;
-/// A group goes there at most once in this time, in milliseconds: each move costs it an election if it fails.
+/// Minimum interval between failback attempts for one group, in milliseconds. Each failed transfer
+/// costs the group an election.
 pub const HOME_EVERY_MS: u64 = 300_000;
-/// Between two groups that a node sends home, in milliseconds: the streams of one have opened again before those of the next
-/// one end, and a site that does not bear its work after all shows it by the first.
+/// Minimum interval between failbacks of different groups from one node, in milliseconds. One
+/// group's streams can reconnect before the next group's are closed, and a site that cannot handle
+/// the load shows it with the first group.
 pub const HOME_APART_MS: u64 = 10_000;
 
-/// Who is to lead a group instead of the node that does.
+/// A recommended leadership transfer, with its target node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Heir {
-    /// The leader is to be empty.
+    /// The leader is out of service and must transfer leadership immediately.
     AtOnce(NodeId),
-    /// The group is led where it does not belong, and there is no hurry.
+    /// The leader is not at the preferred site. The transfer is not urgent.
     InTime(NodeId),
 }
 
-/// Who is to lead a group instead of `leader`. `near` are the other voters that answered of late and lack next to
-/// nothing; `home` is absent for a group that has none.
+/// Returns the transfer that `leader` should make, if any.
+///
+/// `caught_up` lists the other voters that responded recently and have almost the whole log. `home`
+/// is `None` for a group without a home site.
 pub fn heir(
     parts: &ControlParts,
     leader: NodeId,
@@ -47,8 +54,9 @@ pub fn heir(
     (goes_home || was_lost(parts, leader)).then_some(Heir::InTime(next))
 }
 
-/// Who leads a group next when its leader goes: the first of `near` that is to lead. A site that was lost has nothing back
-/// before an operator says so, so its nodes come last; of the others those at `home` come first.
+/// Chooses the next leader among the nodes in `caught_up` that are in service. Nodes at `home` come
+/// first. Nodes at a site that failed over come last, even at `home`, until an operator resumes the
+/// site.
 pub fn successor(parts: &ControlParts, home: Option<&SiteId>, near: &[NodeId]) -> Option<NodeId> {
     let ready = near.iter().copied().filter(|node| parts.serves(*node));
     ready.min_by_key(|node| (was_lost(parts, *node), !is_at(parts, home, *node)))
@@ -67,17 +75,18 @@ fn was_lost(parts: &ControlParts, node: NodeId) -> bool {
     site_of(parts, node).is_some_and(|(_, site)| site.lost != Lost::Nothing)
 }
 
-/// Keeps leadership from going to and fro.
+/// Delays and rate-limits failback so that leadership does not flap.
 #[derive(Debug, Default)]
 pub struct Homeward {
-    /// Since when a group could have gone where it belongs.
+    /// For each group, when failback first became possible.
     since: BTreeMap<u32, u64>,
-    /// When it was last sent there.
+    /// For each group, when failback was last attempted.
     sent: BTreeMap<u32, u64>,
 }
 
 impl Homeward {
-    /// The node that a group is to be handed to now. `now_ms` never goes back.
+    /// Returns the node to which the group's leadership should be transferred now, if any. `now_ms`
+    /// must be monotonic.
     pub fn due(&mut self, group: u32, heir: Option<Heir>, now_ms: u64) -> Option<NodeId> {
         let node = match heir {
             Some(Heir::AtOnce(node)) => return Some(node),

@@ -1,6 +1,11 @@
-//! The control machine: sites, nodes, cells, buckets, floor plan versions.
-//! Promise: one version of the truth about placement and plan, changed by compare-and-set.
-//! Not here: deciding work (`cell`).
+//! The control group's state machine: sites, nodes, cells, the bucket map and the versions of the
+//! routing configuration.
+//!
+//! It is the single source of truth for placement and configuration, and versioned changes use
+//! compare-and-set. A `command` is turned into a `reply` and events by `decide`, and `state`
+//! applies the events. `placement` and `leadership` compute the desired voters and leaders from
+//! that state, `sites` and `absence` assess health, `home` maps customers and agents to cells, and
+//! `validate` checks routing configurations. Queuing and assignment are in the `acd` crate.
 
 pub mod absent;
 pub mod buckets;

@@ -1,6 +1,7 @@
-//! Placement: which nodes vote.
-//! Promise: the same nodes give the same answer; a group has its majority without any one site.
-//! Not here: bringing the answer about (`node`, `raft`).
+//! Voter placement: computes which nodes should vote in the control group and in each cell.
+//!
+//! Placement is deterministic, and it lets a group keep its quorum when any one site is lost. The
+//! `control-plane` and `raft` crates perform the membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,17 +13,24 @@ use super::state::{Cell, ControlParts, Node};
 use crate::ids::{CellId, NodeId, SiteId};
 use crate::plan::Residency;
 
-/// Sites that have a vote in a group which survives the loss of one.
+/// Minimum number of voter sites that a group needs to survive the loss of one site.
 pub const VOTING_SITES_MIN: usize = 3;
-/// Sites that have a second vote in a cell of three sites: each of them can lose a node, and none is a majority of the five.
+/// The number of sites that get a secondary voter in a three-site cell. Each of them can then lose
+/// a node, and no site has a majority of the five votes.
 const DEPUTIES: usize = 2;
-/// Voters of the control group: a third and a fifth site add safety, further ones only cost.
+/// Maximum number of voters in the control group. A third and a fifth site improve fault tolerance;
+/// more would only add overhead.
 pub const CONTROL_VOTERS_MAX: usize = 5;
 
-/// The voters that the control group should have: the longest-standing node that stays of each site, or the one that was
-/// named to follow it; an odd number of sites, the longest-standing sites first and those last that are not to vote. Two
-/// sites give two voters, because one alone would be the loss of everything with that site. While a voter is absent another
-/// node of its site votes: every node follows this log.
+/// Returns the desired voters of the control group, at most one per site.
+///
+/// A site's voter is its oldest active node, or the named successor of a decommissioned voter.
+/// While that node is absent, another node of the site substitutes, since every node replicates
+/// this log.
+///
+/// The number of sites is odd. The oldest sites are preferred, and sites that should not vote come
+/// last. As an exception, two sites give two voters, because with a single voter the loss of its
+/// site would lose everything.
 pub fn control_voters(parts: &ControlParts) -> BTreeMap<SiteId, NodeId> {
     let mut oldest: Vec<(bool, NodeId, &SiteId)> = oldest_of_each_site(parts)
         .into_iter()
@@ -44,7 +52,8 @@ pub fn control_voters(parts: &ControlParts) -> BTreeMap<SiteId, NodeId> {
         .collect()
 }
 
-/// Who stands in for a node that is absent: the longest-standing one of its site that is there.
+/// Returns the substitute for an absent node: the oldest available node of its site. Returns `None`
+/// if the node is not absent.
 fn stand_in(parts: &ControlParts, site: &SiteId, absent: NodeId) -> Option<NodeId> {
     parts.nodes.get(&absent).filter(|node| node.absent)?;
     let mut nodes = parts.living_nodes();
@@ -52,12 +61,13 @@ fn stand_in(parts: &ControlParts, site: &SiteId, absent: NodeId) -> Option<NodeI
     found.map(|(id, _)| id)
 }
 
-/// Who has the control group's vote of a site after all who have left it: whoever was named to follow a node keeps the vote
-/// when that one is out. Another one of the site may be older, and dead too.
+/// Returns the node that holds a site's control group vote, following the chain of named
+/// successors. A named successor keeps the vote after its predecessor is removed, because an older
+/// node of the site may have failed as well.
 fn heir(parts: &ControlParts, site: &SiteId) -> Option<NodeId> {
     let of_site = |id: &NodeId| parts.nodes.get(id).filter(|node| node.site == *site);
     let follow = |first: &NodeId| {
-        // A successor stayed when it was named: nobody follows itself.
+        // A successor must be active when it is named, so the chain has no cycles.
         let mut at = *first;
         loop {
             let node = of_site(&at)?;
@@ -70,7 +80,8 @@ fn heir(parts: &ControlParts, site: &SiteId) -> Option<NodeId> {
     parts.nodes.keys().find_map(follow)
 }
 
-/// The members that a new cell would get: the longest-standing node that stays of each site, and is there if any is.
+/// Returns each site's candidate for a new cell: its oldest active node, preferring one that is not
+/// absent.
 pub fn cell_members(parts: &ControlParts) -> BTreeMap<SiteId, NodeId> {
     let oldest = oldest_of_each_site(parts).into_iter();
     let members = oldest.map(|(site, node)| {
@@ -80,15 +91,18 @@ pub fn cell_members(parts: &ControlParts) -> BTreeMap<SiteId, NodeId> {
     members.collect()
 }
 
-/// The longest-standing node that stays of each site at which a cell may have members.
+/// Returns the candidate node of each site that `residency` allows.
 fn allowed(parts: &ControlParts, residency: &Residency) -> BTreeMap<SiteId, NodeId> {
     let mut there = cell_members(parts);
     there.retain(|site, _| residency.allows(site));
     there
 }
 
-/// The members that a new cell of a site would get: three sites, its own and the two nearest. It needs all of them to begin.
-/// Once the cluster serves, `None` while there are not three sites where every node is heard, its own among them.
+/// Returns the voters for a new cell of `home`: one at `home` and one at each of the two nearest
+/// sites.
+///
+/// A cell needs all of its voters to start. Once any cell is running, this therefore returns `None`
+/// unless there are three sites, including `home`, whose nodes are all reachable.
 pub fn new_cell_members(parts: &ControlParts, home: &SiteId) -> Option<BTreeMap<SiteId, NodeId>> {
     let forms = parts.cells.values().all(|cell| !cell.running);
     let is_whole = |site: &SiteId| {
@@ -101,8 +115,9 @@ pub fn new_cell_members(parts: &ControlParts, home: &SiteId) -> Option<BTreeMap<
     (members.len() == VOTING_SITES_MIN && members.contains_key(home)).then_some(members)
 }
 
-/// The member that gives a new cell its first voters: that at home, or another one where it is lost before it has done so. They
-/// would all give the same ones, so that it harms nobody if two do.
+/// Returns the member that initializes a new cell's Raft membership: the one at the home site, or
+/// another if that one fails first. All members would write the same membership, so it is safe if
+/// two do.
 pub fn first_member(parts: &ControlParts, cell: &Cell) -> Option<NodeId> {
     let home = cell.members.get(&cell.home).into_iter();
     let mut members = home.chain(cell.members.values()).copied();
@@ -112,8 +127,8 @@ pub fn first_member(parts: &ControlParts, cell: &Cell) -> Option<NodeId> {
     })
 }
 
-/// A site and the two nearest of these. Where nobody has measured, those that follow it in order are near, so that the cells of
-/// many sites lie evenly on them.
+/// Returns `home` and the two nearest sites in `all`. Without measured RTTs, the sites that follow
+/// `home` in ID order count as nearest, which spreads cells evenly across sites.
 fn near(
     parts: &ControlParts,
     all: &BTreeMap<SiteId, NodeId>,
@@ -128,7 +143,8 @@ fn near(
     near.map(|(site, node)| (site.clone(), *node)).collect()
 }
 
-/// Whether a node is to have a replica of a cell: as a member, or to become one.
+/// Returns true if the node should host a replica of the cell, because it is a voter or is to
+/// become one.
 pub fn takes_part(parts: &ControlParts, id: CellId, node: NodeId) -> bool {
     let Some(cell) = parts.cells.get(&id) else {
         return false;
@@ -136,12 +152,13 @@ pub fn takes_part(parts: &ControlParts, id: CellId, node: NodeId) -> bool {
     cell.has_vote(node) || (cell.running && wanted_voters(parts, id).contains(&node))
 }
 
-/// Everybody who is to vote in a cell.
+/// Returns all desired voters of a cell.
 pub fn wanted_voters(parts: &ControlParts, id: CellId) -> BTreeSet<NodeId> {
     wanted_place(parts, id).voters().collect()
 }
 
-/// Who is to vote in a cell: its members, and beside them a second node at two of three sites.
+/// Returns the desired placement of a cell: its primary voters, plus a secondary voter at two of
+/// three sites.
 pub fn wanted_place(parts: &ControlParts, id: CellId) -> PlaceCell {
     let members = wanted_members(parts, id);
     let deputies = match parts.cells.get(&id) {
@@ -155,9 +172,12 @@ pub fn wanted_place(parts: &ControlParts, id: CellId) -> PlaceCell {
     }
 }
 
-/// The second voters of a cell that votes at three sites: at home and at the site that is nearest to it, of those that have
-/// another node. One alone would add a vote and survive nothing more. Nor does anybody absent vote beside a member: with one
-/// of five votes dead, the loss of the other site that has two would stop the cell, and three votes would go on.
+/// Returns the desired secondary voters of a three-site cell. Among the sites with a second node,
+/// the home site and the site nearest to it are preferred.
+///
+/// There are two secondary voters or none, because a fourth vote adds no fault tolerance. An absent
+/// node is never a secondary voter: with one of five voters dead, losing the other two-voter site
+/// would stop the cell, whereas a three-voter cell would continue.
 fn wanted_deputies(
     parts: &ControlParts,
     cell: &Cell,
@@ -182,9 +202,11 @@ fn wanted_deputies(
     }
 }
 
-/// The node that votes beside a member: the present one, or the one that was named to follow it, else the longest-standing one
-/// of the site. A site gets its second vote only while all its nodes are heard, but those that are known to be absent: the
-/// change would wait for one that is dead.
+/// Returns a site's secondary voter: the current one, its named successor, or else the site's
+/// oldest available node.
+///
+/// A site gains a secondary voter only while all of its nodes are reachable or known to be absent.
+/// Otherwise the membership change could wait for a dead node.
 fn deputy_at(
     parts: &ControlParts,
     cell: &Cell,
@@ -214,8 +236,9 @@ fn deputy_at(
     })
 }
 
-/// Which of three sites has one vote alone: the one farthest from home. It stays the one that it is while that is hardly
-/// nearer, since a vote that moves takes a whole replica along.
+/// Returns which of three sites gets no secondary voter: the one farthest from the home site. The
+/// current choice is kept unless that site is much closer, because moving a vote copies a whole
+/// replica.
 fn without_deputy(
     parts: &ControlParts,
     cell: &Cell,
@@ -230,10 +253,12 @@ fn without_deputy(
     Some(stays.unwrap_or(farthest).clone())
 }
 
-/// The members that a cell should have: the present ones, or those at the sites that an operator chose, and in the place
-/// of some of them whoever follows. A home that is to vote again gets its vote back. While nothing else is to change, and no
-/// operator chose the sites, the farthest member gives way to a site that is much nearer. Nobody gets a vote at a site where
-/// the residency of the cell's customers forbids it.
+/// Returns the desired primary voters of a cell.
+///
+/// It starts from the current voters, or from the sites in the layout, and replaces voters that
+/// need a successor. A home site that may vote again regains its vote. If nothing else changes and
+/// the layout does not list the cell, the farthest voter is replaced by one at a much closer site.
+/// No vote is placed at a site that the residency of the cell's customers forbids.
 pub fn wanted_members(parts: &ControlParts, id: CellId) -> BTreeMap<SiteId, NodeId> {
     let Some(cell) = parts.cells.get(&id) else {
         return BTreeMap::new();
@@ -261,10 +286,15 @@ pub fn wanted_members(parts: &ControlParts, id: CellId) -> BTreeMap<SiteId, Node
     wanted
 }
 
-/// Who is to have the vote of a member; `None` while it keeps it, as does one without a successor. For one that leaves it is
-/// the node that was named, else another one of its site, else one of a site without a member. Whoever is absent comes last,
-/// named or not: the vote would wait for a dead one for ever. A member that is absent gives way to a node of its site that is
-/// there: the one that votes beside it has everything. A site that is not to vote has its successor at another one that is well.
+/// Returns the node that should take over a member's vote, or `None` if the member keeps it or has
+/// no replacement.
+///
+/// - A decommissioning member is replaced by its named successor, then by another node of its site,
+///   then by a node at a site without a voter. Absent nodes come last even if named, because the
+///   change would wait indefinitely for a dead node.
+/// - An absent member is replaced by an available node of its site, preferably the secondary voter,
+///   which already has the data.
+/// - A member at a site that should not vote is replaced by a node at another healthy site.
 fn follower(
     parts: &ControlParts,
     cell: &Cell,
@@ -293,7 +323,8 @@ fn follower(
         near.min_by_key(|id| (!is_there(id), !cell.has_vote(*id)))
     };
     let elsewhere = || {
-        // Who stands in already goes on, and has the time of any member to come back.
+        // A node that already substitutes keeps the vote, and has the same grace period as any
+        // other voter if it fails.
         let present = cell.members.iter().filter(|(at, _)| parts.is_to_vote(at));
         let mut present = present.filter(|(at, _)| *at != site).map(|(_, id)| *id);
         let well = all().filter(|(_, node)| node.site != *site && is_well(parts, &node.site));
@@ -312,7 +343,8 @@ fn follower(
             .or(named)
             .or_else(of_site)
             .or_else(elsewhere),
-        // The nodes of a site that is down are declared absent one by one: no vote moves from one to the next meanwhile.
+        // The nodes of a down site are declared absent one by one. Do not move the vote from one to
+        // the next in the meantime.
         None if parts.is_to_vote(site) => {
             of_site().filter(|node| is_there(node) && !parts.is_down_at(*node))
         }
@@ -320,8 +352,8 @@ fn follower(
     }
 }
 
-/// The members of a cell that votes at these sites: the present ones, where they are there. While a site has no node, a
-/// present member goes on in its place.
+/// Returns one voter for each of `sites`, keeping the current voter where there is one. While a
+/// site has no node, a current voter at another site substitutes for it.
 fn members_at(
     parts: &ControlParts,
     cell: &Cell,
@@ -345,8 +377,8 @@ fn members_at(
     members
 }
 
-/// Gives a cell that goes on with one member two others, as soon as there are so many sites: two votes would be lost with
-/// either site.
+/// Grows a cell with a single voter to three voters once there are enough sites. It never stops at
+/// two, because losing either site would then lose the quorum.
 fn complete(
     parts: &ControlParts,
     (home, residency): (&SiteId, &Residency),
@@ -363,7 +395,8 @@ fn complete(
     }
 }
 
-/// Gives a home without a vote that of the site that is least near to it.
+/// Gives a vote to a healthy home site that has none, taking it from a site that is not among the
+/// nearest.
 fn bring_home(
     parts: &ControlParts,
     (home, residency): (&SiteId, &Residency),
@@ -384,7 +417,7 @@ fn bring_home(
     }
 }
 
-/// Gives the vote of the site that is farthest from home to one that is much nearer.
+/// Moves the vote of the site farthest from the home site to a much closer site, if there is one.
 fn come_near(
     parts: &ControlParts,
     (home, residency): (&SiteId, &Residency),
@@ -406,14 +439,14 @@ fn come_near(
     }
 }
 
-/// Whether a site is there and is to vote.
+/// Returns true if the site is not down and may have voters.
 fn is_well(parts: &ControlParts, id: &SiteId) -> bool {
     let known = parts.sites.get(id);
     known.is_some_and(|site| site.state <= SiteState::Degraded) && parts.is_to_vote(id)
 }
 
-/// Whether a node can have the vote of the member that leaves at `site`: it stays, has none yet, and its site gets no
-/// second one.
+/// Returns true if `node` can replace the voter at `site`: it is active, is not a primary voter
+/// yet, and would not give its site a second primary voter.
 pub(super) fn may_follow(
     parts: &ControlParts,
     members: &BTreeMap<SiteId, NodeId>,
@@ -426,7 +459,7 @@ pub(super) fn may_follow(
     })
 }
 
-/// Cells that the node is a member of.
+/// Returns the cells in which the node is a voter.
 pub fn cells_of_node(parts: &ControlParts, node: NodeId) -> impl Iterator<Item = CellId> + '_ {
     let cells = parts.cells.iter();
     let cells = cells.filter(move |(_, cell)| cell.has_vote(node));

@@ -1,4 +1,4 @@
-//! Claims about rows of the intake table that take customers from later ones.
+//! Tests for intake rules that shadow later rules.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ fn site(name: &str) -> SiteId {
     SiteId::new(name).expect("well formed")
 }
 
-/// A row for customers of whom one of these values is known.
+/// Returns a rule that matches customers whose `attribute` has one of `values`.
 fn row(attribute: &str, values: &[&str], to: &str) -> IntakeRule {
     let values = values.iter().map(|value| (*value).to_owned()).collect();
     let words = WordRule {
@@ -36,7 +36,7 @@ fn told(plan: &FloorPlan) -> Vec<String> {
 }
 
 #[test]
-fn a_row_is_refused_whose_customers_an_earlier_one_takes_with_others() {
+fn rejects_rule_shadowed_by_broader_earlier_rule() {
     let rows = |first: &[&str], second: &[&str]| {
         let mut plan = small_plan();
         let levels = AttributePlan::Listed(vec!["gold".to_owned(), "silver".to_owned()]);
@@ -50,19 +50,20 @@ fn a_row_is_refused_whose_customers_an_earlier_one_takes_with_others() {
     };
     assert_eq!(
         rows(&["gold", "silver"], &["gold"]),
-        ["intake[1]: this rule is never reached: rule 1 fits everything that it fits"]
+        ["intake[1]: this rule is unreachable: rule 1 matches everything that it matches"]
     );
     assert_eq!(rows(&["gold"], &["gold", "silver"]), Vec::<String>::new());
 }
 
-/// Customers at home in Dublin are served at three sites. Nobody is there for orders, whom a row sends them to; ben does all else.
+/// Returns a configuration whose Dublin account is restricted to three sites. A rule routes its
+/// customers to `orders`, which has no agent at those sites. Agent `ben` serves the other queue.
 fn bound() -> FloorPlan {
     let mut plan = small_plan();
     let fra = plan.sites[&site("fra")].clone();
     let allowed = ["dub", "lon", "muc"];
     plan.sites
         .extend(allowed.map(|name| (site(name), fra.clone())));
-    let ana = plan.agents.values().next().expect("is there").clone();
+    let ana = plan.agents.values().next().expect("the agent exists").clone();
     let ben = AgentPlan {
         site: site("dub"),
         skills: BTreeMap::new(),
@@ -86,15 +87,16 @@ fn bound() -> FloorPlan {
 }
 
 #[test]
-fn a_row_for_a_region_keeps_its_customers_from_the_queues_of_later_rows() {
+fn region_rule_makes_later_queues_unreachable_for_that_region() {
     let mut plan = bound();
     assert_eq!(
         told(&plan),
         [
-            "account.web-de.residency: no agent at dub, lon, muc can serve queue \"orders\", to which this account's \
-             customers come; add one, or an intake row for their region before the one that sends them there"
+            "channel_account.web-de.residency: no agent at dub, lon, muc can serve queue \"orders\", \
+             which this channel account routes to; add such an agent, or add an intake rule for \
+             the account's region before the rule that selects this queue"
         ]
     );
     plan.intake.insert(0, row("region", &["dub"], "all-else"));
-    assert_eq!(told(&plan), Vec::<String>::new(), "as it was advised");
+    assert_eq!(told(&plan), Vec::<String>::new(), "the suggested fix works");
 }

@@ -1,7 +1,8 @@
-//! Sites that never come back: others take over for good what they had.
-//! Promise: one entry decides it, all of it or nothing; no group is left with votes at fewer sites than it had, and none with one
-//! where it may not be.
-//! Not here: single nodes (`retire`), who has which vote (`placement`), moving the votes (`node`).
+//! Site replacement: permanently moves the votes and cells of a lost site to other nodes.
+//!
+//! One log entry decides the whole replacement atomically. No group ends up with voters at fewer
+//! sites, or at a site that its residency forbids. `decommission` handles single nodes, `placement`
+//! assigns the votes, and the `control-plane` crate performs the membership changes.
 
 use super::command::{Place, ReplaceSite};
 use super::decide::{Decided, Request, living_node};
@@ -42,7 +43,7 @@ pub(super) fn decide(parts: &ControlParts, replace: &ReplaceSite) -> Decided {
 }
 
 impl ControlParts {
-    /// The cells of a site are at home at another one.
+    /// Changes the home site of all cells from `from` to `to`.
     pub(super) fn move_home(&mut self, from: &SiteId, to: &SiteId) {
         let cells = self.cells.values_mut();
         for cell in cells.filter(|cell| cell.home == *from) {
@@ -51,8 +52,8 @@ impl ControlParts {
     }
 }
 
-/// All that go, as if one after the other did. One of the site that takes over has their votes wherever it can; where it votes
-/// already the cluster chooses.
+/// Decommissions the listed nodes as if one at a time. A node of the successor site takes over
+/// their votes where it can. In groups where it already votes, the cluster chooses.
 fn leave(parts: &ControlParts, replace: &ReplaceSite) -> Result<Vec<ControlEvent>, ControlRefusal> {
     let site = &replace.site;
     let leaving = Leaving {
@@ -84,11 +85,13 @@ fn leave(parts: &ControlParts, replace: &ReplaceSite) -> Result<Vec<ControlEvent
     Ok(events)
 }
 
-/// The longest-standing node that stays of the site that takes over. Nobody takes over at one that is lost itself.
+/// Returns the oldest available node of the successor site that is not being replaced. Fails if
+/// there is none, or if the successor is another site that is down.
 fn heir(parts: &ControlParts, replace: &ReplaceSite) -> Result<NodeId, ControlRefusal> {
     let site = &replace.successor;
     let known = parts.sites.get(site);
-    // What the lost site itself was declared to be says nothing of the nodes that have joined since.
+    // If a site replaces itself, ignore its recorded state, which does not reflect nodes that have
+    // joined since.
     let is_lost =
         *site != replace.site && known.is_some_and(|known| known.state >= SiteState::Down);
     let mut nodes = parts.living_nodes();
@@ -98,8 +101,8 @@ fn heir(parts: &ControlParts, replace: &ReplaceSite) -> Result<NodeId, ControlRe
     found.ok_or_else(|| ControlRefusal::NobodyThere { site: site.clone() })
 }
 
-/// A site whose dead nodes are replaced leads its cells again, as if an operator had opened it. One that was empty when it went
-/// down has lost nothing, and stays empty.
+/// Resumes a site whose failed nodes are replaced, so that it leads its cells again. A site that
+/// was drained when it went down never failed over, and stays drained.
 fn serve_again(
     parts: &ControlParts,
     replace: &ReplaceSite,
@@ -116,7 +119,7 @@ fn serve_again(
     }))
 }
 
-/// Its cells are at home at the other site, where what their customers write may have to be kept.
+/// Moves the home of the site's cells to the successor site, if their residency allows it.
 fn leave_home(
     parts: &ControlParts,
     replace: &ReplaceSite,

@@ -1,4 +1,4 @@
-//! Claims about sites whose place others take for good.
+//! Tests for the permanent replacement of a site.
 
 use super::command::{Drain, FIRST_CELL, LayoutChange, Place, ReplaceSite, StageLayout};
 use super::placement::{control_voters, wanted_members};
@@ -11,7 +11,7 @@ use crate::ids::NodeId;
 const FRA: NodeId = NodeId(1);
 const SHA: NodeId = NodeId(2);
 const IAD: NodeId = NodeId(3);
-/// Whoever joins next.
+/// The ID of the next node to join.
 const NEXT: NodeId = NodeId(4);
 
 fn replace(bench: &mut Bench, id: &str, nodes: &[NodeId], successor: &str) -> ControlReply {
@@ -30,7 +30,8 @@ fn declare(bench: &mut Bench, state: SiteState) {
     declared.expect("the site exists");
 }
 
-/// Who is to vote in the only cell, whose home is `fra` at first, and in the control group.
+/// Returns the desired voters of the only cell, whose initial home site is `fra`, and of the
+/// control group.
 fn voters(bench: &Bench) -> [Vec<NodeId>; 2] {
     let parts = bench.control.parts();
     [wanted_members(parts, FIRST_CELL), control_voters(parts)].map(|voters| {
@@ -45,7 +46,7 @@ fn has_lost(bench: &Bench) -> Lost {
 }
 
 #[test]
-fn the_new_nodes_of_a_dead_site_have_its_votes_and_lead_its_cell_after_one_entry() {
+fn new_nodes_take_over_votes_and_leadership_in_one_entry() {
     let mut bench = Bench::with_cell();
     declare(&mut bench, SiteState::Down);
     bench.join_again("fra");
@@ -58,12 +59,12 @@ fn the_new_nodes_of_a_dead_site_have_its_votes_and_lead_its_cell_after_one_entry
     assert_eq!(has_lost(&bench), Lost::Nothing);
     let before = bench.control.parts().clone();
     let again = replace(&mut bench, "r1", &[], "fra");
-    assert_eq!(again, Ok(ControlDone::Nothing), "it was done");
+    assert_eq!(again, Ok(ControlDone::Nothing), "a retry gets the same reply");
     assert_eq!(bench.control.parts().nodes, before.nodes);
 }
 
 #[test]
-fn a_site_that_an_operator_keeps_empty_stays_so_when_its_dead_nodes_are_replaced() {
+fn drained_site_stays_drained_after_node_replacement() {
     let mut bench = Bench::with_cell();
     declare(&mut bench, SiteState::Down);
     bench.join_again("fra");
@@ -74,13 +75,13 @@ fn a_site_that_an_operator_keeps_empty_stays_so_when_its_dead_nodes_are_replaced
         reason: "no roof yet".to_owned(),
         spread_ms: 0,
     });
-    bench.ask(drain).expect("others lead");
-    replace(&mut bench, "r1", &[FRA], "fra").expect("a new node is there");
+    bench.ask(drain).expect("other nodes can lead");
+    replace(&mut bench, "r1", &[FRA], "fra").expect("a replacement node has joined");
     assert!(bench.control.parts().sites[&site("fra")].drained.is_some());
 }
 
 #[test]
-fn another_site_has_the_votes_and_the_cell_of_a_site_that_is_gone_and_its_layout_can_be_changed() {
+fn successor_site_becomes_home_and_layout_can_change() {
     let mut bench = Bench::with_cell();
     bench.join_site("lon");
     let assign = |bench: &mut Bench, id: &str| {
@@ -96,7 +97,7 @@ fn another_site_has_the_votes_and_the_cell_of_a_site_that_is_gone_and_its_layout
     };
     let homeless = ControlRefusal::HomeWithoutMember { site: site("fra") };
     assert_eq!(assign(&mut bench, "l1"), Err(homeless));
-    replace(&mut bench, "r1", &[FRA], "lon").expect("it is well");
+    replace(&mut bench, "r1", &[FRA], "lon").expect("the successor site is healthy");
     assert_eq!(voters(&bench), [[SHA, IAD, NEXT], [SHA, IAD, NEXT]]);
     let cell = &bench.control.parts().cells[&FIRST_CELL];
     assert_eq!(cell.home, site("lon"));
@@ -107,7 +108,7 @@ fn another_site_has_the_votes_and_the_cell_of_a_site_that_is_gone_and_its_layout
 }
 
 #[test]
-fn all_nodes_of_a_site_go_or_none() {
+fn replacement_is_atomic() {
     let mut bench = Bench::with_cell();
     bench.join_again("fra");
     let before = bench.control.parts().nodes.clone();
@@ -119,13 +120,13 @@ fn all_nodes_of_a_site_go_or_none() {
     assert_eq!(
         replace(&mut bench, "r1", &both, "sha"),
         Err(refused),
-        "two sites would be left"
+        "only two sites would remain"
     );
     assert_eq!(bench.control.parts().nodes, before);
 }
 
 #[test]
-fn nobody_takes_over_who_is_not_there_and_nothing_that_is_not_lost() {
+fn refuses_unavailable_successor_and_intact_site() {
     let mut bench = Bench::with_cell();
     bench.join_site("lon");
     let nobody = |name| Err(ControlRefusal::NobodyThere { site: site(name) });

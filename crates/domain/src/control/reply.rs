@@ -1,6 +1,7 @@
-//! What the control machine answers, and what it tells those who follow it.
-//! Promise: the same command in the same state gives the same reply and events on every replica.
-//! Not here: the decisions (`decide`).
+//! The replies, events and refusals of the control state machine.
+//!
+//! Invariant: the same command in the same state produces the same reply and events on every
+//! replica. The decisions are in `decide`.
 
 use std::sync::Arc;
 
@@ -15,420 +16,428 @@ use crate::ids::{
 };
 use crate::plan::Residency;
 
-/// The answer to one control command.
+/// The reply to a control command.
 pub type ControlReply = Result<ControlDone, ControlRefusal>;
 
-/// What applying one entry did.
+/// The result of applying one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControlApplied {
-    /// The answer to the proposer.
+    /// The reply for the proposer.
     pub reply: ControlReply,
-    /// What changed, in order; empty after a refusal or a repeat.
+    /// The events that were applied, in order. Empty after a refusal or a duplicate.
     pub changed: Vec<ControlEvent>,
 }
 
-/// What was done.
+/// The outcome of a successful control command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlDone {
-    /// Nothing more to say.
+    /// The command succeeded and has no result value.
     Nothing,
-    /// The node is a member, or was already by the same request.
+    /// The node joined, either now or through an earlier attempt of the same request.
     Joined {
-        /// Its id.
+        /// The node's assigned ID.
         node: NodeId,
     },
-    /// The cell exists.
+    /// The cell was created.
     CellCreated {
-        /// Its id.
+        /// The cell's assigned ID.
         cell: CellId,
     },
-    /// The layout is staged or in force.
+    /// The layout was staged or applied.
     Layout {
-        /// Its version; 0 where nothing is staged.
+        /// The layout's version, or 0 if nothing is staged.
         version: u64,
     },
-    /// The plan is in force.
+    /// The routing configuration is active.
     PlanApplied {
-        /// Its version.
+        /// The active version.
         version: PlanVersion,
-        /// Whether the plan was the one in force already, so that no version was made.
+        /// True if the configuration was identical to the active one, so that no new version was
+        /// created.
         unchanged: bool,
     },
 }
 
-/// A change of the control state. Followers of the machine read these to open connections,
-/// start cells and copy plans; a lost one harms nobody, for the state holds everything.
+/// A change to the control state. Subscribers use these events to open connections, start cells and
+/// distribute routing configurations. Missing an event is harmless, because the state contains
+/// everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlEvent {
-    /// The cluster has begun.
+    /// The cluster was bootstrapped.
     Founded {
-        /// Its id.
+        /// The ID of the cluster.
         cluster: ClusterId,
-        /// Its name for people.
+        /// The cluster's display name.
         name: String,
-        /// Its timing profile.
+        /// The cluster's timing profile.
         profile: Profile,
-        /// All sites share one cell.
+        /// Whether all sites share one cell.
         one_cell: bool,
     },
-    /// A node is a member.
+    /// A node joined the cluster.
     NodeJoined {
-        /// Its id.
+        /// The ID of the node.
         id: NodeId,
-        /// Its record.
+        /// The node's record.
         node: Box<Node>,
-        /// Its site, for a site that is new.
+        /// The node's site, used to create the site if it is new.
         site: SiteProfile,
     },
-    /// A node listens elsewhere, or runs another version.
+    /// A node's addresses or software version changed.
     NodeMoved(NodeAddress),
-    /// A node is on its way out: others take its votes over.
+    /// A node's decommissioning started. Its votes will move to other nodes.
     NodeLeaving {
-        /// Its id.
+        /// The ID of the node.
         node: NodeId,
-        /// Who wanted it, and who follows.
+        /// The requesting operator and the named successor.
         leaving: Leaving,
     },
-    /// A node or a site is to be empty, or to serve again.
+    /// A node or site was drained or resumed.
     Drained {
-        /// Which.
+        /// The affected node or site.
         place: Place,
-        /// Who wants it empty; `None` to serve.
+        /// The details of the drain, or `None` if the target was resumed.
         drained: Option<Drained>,
     },
-    /// The cells of a site are at home at another one.
+    /// All cells of a site got a new home site.
     HomeMoved {
-        /// The site.
+        /// The previous home site.
         from: SiteId,
-        /// The other one.
+        /// The new home site.
         to: SiteId,
     },
-    /// A node is a member no longer.
+    /// A node was removed from the cluster.
     NodeRemoved {
-        /// Its id.
+        /// The ID of the node.
         node: NodeId,
     },
-    /// A cell exists.
+    /// A cell was created.
     CellCreated {
-        /// Its id.
+        /// The ID of the cell.
         id: CellId,
-        /// Its record.
+        /// The cell's record.
         cell: Box<Cell>,
     },
-    /// A cell has other voters.
+    /// A cell's voters changed.
     CellPlaced(PlaceCell),
-    /// A cell has had its first election.
+    /// A cell held its first election.
     CellStarted {
-        /// The cell.
+        /// The ID of the cell.
         cell: CellId,
     },
-    /// A cell is gone for good.
+    /// A cell was permanently abandoned.
     CellGivenUp {
-        /// The cell.
+        /// The ID of the cell.
         cell: CellId,
-        /// Who said so.
+        /// The operator who abandoned the cell.
         by: StaffId,
     },
-    /// The cluster goes on with one node, under a new id.
+    /// The cluster was reduced to a single surviving node and given a new ID.
     Refounded(Refound),
-    /// What the next layout is to be; `None` where it stays as it is.
+    /// The staged layout changed. `None` means that nothing is staged.
     LayoutStaged(Option<Layout>),
-    /// A layout is in force.
+    /// A layout was activated.
     LayoutApplied(Layout),
-    /// A plan version is in force.
+    /// A new version of the routing configuration was activated.
     PlanApplied(Arc<StoredPlan>),
-    /// Customers of a region begin in another cell.
+    /// A region moved to another cell, where its customers' conversations now start.
     RegionMoved {
-        /// The region.
+        /// The region that moved.
         region: SiteId,
-        /// The cell.
+        /// The region's new cell.
         cell: CellId,
     },
-    /// Agents belong where their sites say.
+    /// Agents moved to the cells of their sites.
     AgentsMoved(Vec<AgentId>),
-    /// A site is otherwise than before.
+    /// A site's health changed.
     SiteDeclared {
-        /// The site.
+        /// The ID of the site.
         site: SiteId,
-        /// How it is.
+        /// The site's new state.
         state: SiteState,
     },
-    /// A node is absent, or there again.
+    /// A node became absent, or available again.
     NodeDeclared {
-        /// The node.
+        /// The ID of the node.
         node: NodeId,
-        /// Whether it is absent.
+        /// Whether the node is now absent.
         absent: bool,
     },
-    /// A site is elsewhere than was known.
+    /// A site's recorded round-trip times changed.
     SiteMeasured {
-        /// The site.
+        /// The site that took the measurements.
         site: SiteId,
-        /// Round trips to others.
+        /// The round-trip time to each other site, in milliseconds.
         away_ms: Away,
     },
-    /// A request is remembered beside what it changed.
+    /// A request's outcome was recorded so that retries are idempotent.
     RequestRemembered {
-        /// Where.
+        /// The idempotency table that stores the record.
         place: RequestPlace,
-        /// What.
+        /// The request and its outcome.
         row: RequestRow,
     },
 }
 
-/// The object that remembers a request.
+/// Selects the idempotency table in which a request is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestPlace {
-    /// What is wanted of nodes and sites.
+    /// Requests about nodes and sites.
     Nodes,
-    /// Cells and where they vote.
+    /// Requests about cells and the layout.
     Cells,
-    /// Versions of the plan.
+    /// Requests that apply a routing configuration.
     Plan,
 }
 
-/// Why a control command was refused.
+/// The reason why a control command was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControlRefusal {
-    /// Nothing can be asked before `Found`.
-    #[error("the cluster is not initialised")]
+    /// The cluster has not been bootstrapped yet.
+    #[error("the cluster is not initialized")]
     NotFounded,
-    /// A cluster is founded once.
-    #[error("the cluster {cluster} exists already")]
+    /// The cluster was already bootstrapped with a different ID.
+    #[error("cluster {cluster} is already initialized")]
     AlreadyFounded {
-        /// Its id.
+        /// The ID of the existing cluster.
         cluster: ClusterId,
     },
-    /// Timing profiles must be equal everywhere.
-    #[error("the cluster runs profile {cluster}, the node {node}")]
+    /// The node's timing profile differs from the cluster's.
+    #[error("the cluster uses timing profile {cluster}, but the node uses {node}")]
     ProfileDiffers {
-        /// The cluster's.
+        /// The cluster's profile.
         cluster: Profile,
-        /// The node's.
+        /// The node's profile.
         node: Profile,
     },
-    /// A living node has this name.
+    /// A current member already has this name.
     #[error("the name {name} is in use by node {node}")]
     NodeNameInUse {
-        /// The name.
+        /// The requested name.
         name: NodeName,
-        /// Who has it.
+        /// The node that has the name.
         node: NodeId,
     },
-    /// No such node.
+    /// No node has ever had this ID.
     #[error("node {node} does not exist")]
     NodeNotFound {
-        /// The id.
+        /// The unknown node ID.
         node: NodeId,
     },
-    /// The node was taken out; its data directory is to be set aside and it joins as a new one.
+    /// The node was removed. It must move its data directory aside and join as a new node.
     #[error("node {node} was removed from the cluster")]
     NodeRemoved {
-        /// The id.
+        /// The ID of the removed node.
         node: NodeId,
     },
-    /// The node still votes in a cell.
-    #[error("node {node} is a member of cell {cell}")]
+    /// The node cannot be removed because it is still a voter in a cell.
+    #[error("node {node} is still a voter in cell {cell}")]
     NodeInCell {
-        /// The node.
+        /// The node that was to be removed.
         node: NodeId,
-        /// The cell.
+        /// The cell in which the node votes.
         cell: CellId,
     },
-    /// A group would have fewer votes without it.
-    #[error("without node {node} a vote of {group} would have no node to cast it")]
+    /// No node can take over one of this node's votes.
+    #[error("no other node can replace node {node} as a voter of {group}")]
     NoSuccessor {
-        /// The node that is to go.
+        /// The node that was to be decommissioned.
         node: NodeId,
-        /// `control`, or the cell's name.
+        /// The name of the group: `control` or a cell name.
         group: String,
     },
-    /// The same, since others may not keep what the cell has.
+    /// No node at the sites that the cell's residency allows can take over this node's vote.
     #[error(
-        "without node {node} a vote of {cell} would have no node to cast it: what customers write there is kept at {residency} alone"
+        "no other node can replace node {node} as a voter of {cell}: its customer data may only \
+         be stored at {residency}"
     )]
     NoSuccessorWithin {
-        /// The node that is to go.
+        /// The node that was to be decommissioned.
         node: NodeId,
-        /// The cell's name.
+        /// The name of the cell.
         cell: String,
-        /// Where its members may be.
+        /// The sites where the cell may have voters.
         residency: Residency,
     },
-    /// The node that was named cannot take the votes over.
+    /// The named successor cannot take over the node's votes.
     #[error(
-        "node {successor} cannot take over the votes of node {node}: it is leaving, votes beside it already, or is at a site that is to have no further vote"
+        "node {successor} cannot take over the votes of node {node}: it is being decommissioned, \
+         already votes in the same cell, or is at a site that cannot have another vote"
     )]
     NotASuccessor {
-        /// The node that is to go.
+        /// The node that was to be decommissioned.
         node: NodeId,
-        /// The node that was named.
+        /// The named successor.
         successor: NodeId,
     },
-    /// Nothing of the site is lost.
-    #[error("every node of site {site} answers: say which other site is to take over what it has")]
+    /// The site was to replace its own failed nodes, but it has none.
+    #[error("all nodes of site {site} are reachable: specify another site to take over from it")]
     SiteWhole {
-        /// The site.
+        /// The site that was to be replaced.
         site: SiteId,
     },
-    /// The site that is to take over has nobody who could.
-    #[error("site {site} has no node that could take over")]
+    /// The successor site has no available node.
+    #[error("site {site} has no available node to take over")]
     NobodyThere {
-        /// The site.
+        /// The successor site.
         site: SiteId,
     },
-    /// A group would have nobody to lead it.
-    #[error("nobody would be left to lead {group}")]
+    /// The drain would leave a group without a node that can lead it.
+    #[error("no node would remain to lead {group}")]
     NobodyToLead {
-        /// `control`, or the cell's name.
+        /// The name of the group: `control` or a cell name.
         group: String,
     },
-    /// The cluster must keep a node.
-    #[error("node {node} is the last of the cluster")]
+    /// The last node of the cluster cannot be removed.
+    #[error("node {node} is the last node in the cluster")]
     LastNode {
-        /// The node.
+        /// The node that was to be removed.
         node: NodeId,
     },
-    /// As many nodes as a cluster may have.
-    #[error("the cluster has {limit} nodes already")]
+    /// The cluster has the maximum number of nodes.
+    #[error("the cluster has reached the limit of {limit} nodes")]
     TooManyNodes {
-        /// The limit.
+        /// The maximum number of nodes.
         limit: usize,
     },
-    /// As many cells as a cluster may have.
-    #[error("the cluster has had {limit} cells already")]
+    /// The cluster has created the maximum number of cells, including abandoned ones.
+    #[error("the cluster has reached the limit of {limit} cells, including abandoned ones")]
     TooManyCells {
-        /// The limit.
+        /// The maximum number of cells.
         limit: usize,
     },
-    /// No such site.
+    /// The site does not exist.
     #[error("site {site} does not exist")]
     SiteNotFound {
-        /// The id.
+        /// The unknown site ID.
         site: SiteId,
     },
-    /// No such cell.
+    /// The cell does not exist.
     #[error("cell {cell} does not exist")]
     CellNotFound {
-        /// The id.
+        /// The unknown cell ID.
         cell: CellId,
     },
-    /// A cell's name is never used twice.
+    /// An existing or abandoned cell has this name. Cell names are never reused.
     #[error("the name {name} is in use by cell {cell}")]
     CellNameInUse {
-        /// The name.
+        /// The requested name.
         name: String,
-        /// Who has it.
+        /// The cell that has the name.
         cell: CellId,
     },
-    /// A cell needs at least one member.
+    /// The cell would have no members.
     #[error("a cell needs at least one member")]
     NoMembers,
-    /// A member is listed under a site that is not its own.
-    #[error("node {node} is not of site {site}")]
+    /// A node is listed under a site that it does not belong to.
+    #[error("node {node} does not belong to site {site}")]
     MemberOfOtherSite {
-        /// The node.
+        /// The ID of the node.
         node: NodeId,
-        /// The site under which it was listed.
+        /// The site under which the node was listed.
         site: SiteId,
     },
-    /// A second vote of a site needs a first one, and the other sites a majority without both.
-    #[error("site {site} cannot have a second vote in the cell")]
+    /// A secondary voter is invalid. Its site must have a different primary voter, and the other
+    /// sites must form a quorum without both.
+    #[error("site {site} cannot have a secondary voter in the cell")]
     NoDeputyAt {
-        /// The site.
+        /// The site of the secondary voter.
         site: SiteId,
     },
-    /// The home of a cell must be a site of its members.
-    #[error("site {site} has no member of the cell")]
+    /// A cell's home site must be one of its voter sites.
+    #[error("the cell's home site {site} must have a voter")]
     HomeWithoutMember {
-        /// The site.
+        /// The cell's home site.
         site: SiteId,
     },
-    /// Votes that come in twos, or at too few sites, do not survive the loss of one.
-    #[error("a cell votes at 3 or 5 sites, not at {count}")]
+    /// The number of voter sites is not 3 or 5. Fewer sites cannot survive the loss of one, and an
+    /// even number adds no fault tolerance.
+    #[error("a cell needs voters at 3 or 5 sites, not {count}")]
     VotesUneven {
-        /// How many were named.
+        /// The number of sites in the request.
         count: usize,
     },
-    /// What is kept in the cell may not be there.
+    /// The cell's residency does not allow a voter at this site.
     #[error(
-        "site {site} may not vote in cell {cell}: what customers write there is kept at {residency} alone"
+        "site {site} cannot have a voter in cell {cell}: its customer data may only be stored at {residency}"
     )]
     OutsideResidency {
-        /// The cell's name.
+        /// The name of the cell.
         cell: String,
-        /// The site.
+        /// The site that is not allowed.
         site: SiteId,
-        /// Where its members may be.
+        /// The sites where the cell may have voters.
         residency: Residency,
     },
-    /// The plan in force would be broken from its first moment.
+    /// The current voter placement violates a residency restriction in the new routing
+    /// configuration.
     #[error("{fault}")]
     PlanMisplaced {
-        /// The first fault, with what mends it.
+        /// The first violation and how to fix it.
         fault: String,
     },
-    /// Nobody could vote there.
-    #[error("site {site} has no node that could vote")]
+    /// The site has no active node that could be a voter.
+    #[error("site {site} has no node that can be a voter")]
     NoNodeAt {
-        /// The site.
+        /// The site without a node.
         site: SiteId,
     },
-    /// No such layout, or none any more.
-    #[error("layout version {version} is not kept")]
+    /// The layout version was never applied or is no longer retained.
+    #[error("layout version {version} is not in the history")]
     LayoutNotFound {
-        /// The version.
+        /// The requested version.
         version: u64,
     },
-    /// Something else is staged than what was seen.
-    #[error("layout version {staged} is staged, not {expected}")]
+    /// The staged layout is not the version that the operator reviewed.
+    #[error("the staged layout version is {staged}, not {expected}")]
     LayoutVersionDiffers {
-        /// The version that was to be applied.
+        /// The version that the operator tried to apply.
         expected: u64,
-        /// The staged one, 0 for none.
+        /// The staged version, or 0 if nothing is staged.
         staged: u64,
     },
-    /// Another version is in force than the change was made against.
-    #[error("floor plan version {current} is in force, not {expected}")]
+    /// The active routing configuration is not the version that the change was based on.
+    #[error("the active routing configuration is version {current}, not {expected}")]
     PlanVersionDiffers {
-        /// The version that was expected.
+        /// The version that the change was based on.
         expected: PlanVersion,
-        /// The version in force, 0 for none.
+        /// The active version, or 0 if there is none.
         current: PlanVersion,
     },
-    /// Nobody could take what the cell had.
-    #[error("no other cell runs: who began or belonged in {cell} would have none")]
+    /// The cell cannot be abandoned because no other running cell can take over.
+    #[error("no other cell is running to take over the customers and agents of {cell}")]
     NoOtherCell {
-        /// Its name.
+        /// The name of the cell.
         cell: String,
     },
-    /// A text is empty or too long.
-    #[error("{field} must have 1 to {limit} bytes")]
+    /// A text field is empty or too long.
+    #[error("{field} must be 1 to {limit} bytes long")]
     BadText {
-        /// Which.
+        /// The name of the field.
         field: &'static str,
-        /// The limit in bytes.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The same id came with another content.
-    #[error("request id {request_id} was used with another content")]
+    /// The request ID was already used with a different payload.
+    #[error("request ID {request_id} was already used with a different payload")]
     RequestIdReused {
-        /// The id.
+        /// The reused request ID.
         request_id: RequestId,
     },
-    /// The table of remembered requests is full.
+    /// The idempotency table is full.
     #[error("too many requests within ten minutes")]
     TooManyRequests {
-        /// Try again after this many milliseconds; the id stays.
+        /// How long to wait before retrying with the same request ID, in milliseconds.
         retry_after_ms: u64,
     },
-    /// A defect of the machine; the command changed nothing.
-    #[error("a defect at log index {index} stopped the command")]
+    /// The state machine panicked while deciding the command. The command had no effect.
+    #[error("the command at log index {index} failed with an internal error")]
     MachineDefect {
-        /// Where it happened.
+        /// The log index of the command.
         index: LogIndex,
     },
 }
 
-/// Longest address in bytes: a host name has at most 253, a port 6 with its colon.
+/// Maximum length of an address, in bytes. A host name has at most 253 bytes, and a colon and port
+/// at most 6.
 pub const ADDRESS_BYTES_MAX: usize = 256;

@@ -1,6 +1,8 @@
-//! Remembered requests: a repeat gets the first answer.
-//! Promise: nothing younger than ten minutes is forgotten; at most 64 rows an object.
-//! Not here: which object remembers which request (`decide`).
+//! Idempotency tables for control commands: a retried request gets the outcome of the first
+//! attempt.
+//!
+//! A record is kept for at least ten minutes, and each table holds at most 64 records. `decide`
+//! selects the table for each request.
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -9,36 +11,38 @@ use crate::ids::{CellTime, RequestId};
 
 /// How long a request is remembered, in milliseconds of control time.
 pub const REMEMBERED_MS: u64 = 600_000;
-/// Rows of one object; a person applies a plan a few times in ten minutes.
+/// Maximum number of records per table. An operator applies a configuration only a few times in ten
+/// minutes.
 pub const ROWS_MAX: usize = 64;
 
-/// One remembered request.
+/// A processed request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestRow {
-    /// Who asked: another principal's equal id is another request.
+    /// The principal that made the request. Request IDs are scoped to their principal.
     pub principal: String,
-    /// The id.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Hash of the payload.
+    /// A hash of the request's payload.
     pub fingerprint: u64,
-    /// When it was answered.
+    /// When the request was processed, in control time.
     pub at: CellTime,
-    /// The answer.
+    /// The outcome to return for a retry.
     pub done: ControlDone,
 }
 
-/// The rows of one object, oldest first.
+/// The idempotency table of one `RequestScope`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Requests {
-    /// The rows.
+    /// The records, oldest first.
     pub rows: Vec<RequestRow>,
 }
 
 impl Requests {
-    /// The answer of an earlier request with this id, or `None` for a new one.
+    /// Returns the outcome of an earlier request with this ID, or `None` if the request is new.
     ///
     /// # Errors
-    /// `RequestIdReused` when the payload differs, `TooManyRequests` when no row is free.
+    /// Returns `RequestIdReused` if the payload differs, and `TooManyRequests` if the table is
+    /// full.
     pub fn find(
         &self,
         now: CellTime,
@@ -68,7 +72,7 @@ impl Requests {
         }
     }
 
-    /// Adds a row and drops those that are older than ten minutes.
+    /// Adds a record and drops those that are older than ten minutes.
     pub fn remember(&mut self, row: RequestRow) {
         let now = row.at;
         self.rows.retain(|old| now.since_ms(old.at) < REMEMBERED_MS);
@@ -76,12 +80,13 @@ impl Requests {
     }
 }
 
-/// A hash over fields, each with its length, so that ("ab", "c") and ("a", "bc") differ.
+/// A hash over a sequence of fields. Strings are length-prefixed, so `("ab", "c")` and `("a",
+/// "bc")` hash differently.
 #[derive(Default)]
 pub struct Fingerprint(Xxh3);
 
 impl Fingerprint {
-    /// Adds a text.
+    /// Adds a string to the hash.
     #[must_use]
     pub fn text(mut self, text: &str) -> Self {
         self.0.update(&(text.len() as u64).to_le_bytes());
@@ -89,14 +94,14 @@ impl Fingerprint {
         self
     }
 
-    /// Adds a number.
+    /// Adds a number to the hash.
     #[must_use]
     pub fn number(mut self, number: u64) -> Self {
         self.0.update(&number.to_le_bytes());
         self
     }
 
-    /// The hash.
+    /// Returns the hash value.
     pub fn finish(self) -> u64 {
         self.0.digest()
     }
@@ -121,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_refuses_until_its_oldest_row_is_ten_minutes_old() {
+    fn full_table_refuses_until_oldest_record_expires() {
         let mut requests = Requests::default();
         for n in 0..ROWS_MAX {
             requests.remember(row(n, 1_000 + n as u64));
@@ -140,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_principal_is_part_of_the_key() {
+    fn request_ids_are_scoped_to_principal() {
         let mut requests = Requests::default();
         requests.remember(row(1, 0));
         assert_eq!(

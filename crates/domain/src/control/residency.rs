@@ -1,7 +1,10 @@
-//! Where cells may have members: what customers write is kept at the sites of their account's residency alone.
-//! Promise: a cell in which such customers begin never gets a member elsewhere, however few of these sites are left; where no
-//! cell is within them, nobody begins.
-//! Not here: what a plan may say at all (`check`), who serves these customers (`cell`).
+//! Data residency for cells: customer data is stored only at the sites that its channel account
+//! allows.
+//!
+//! Invariant: a cell that serves a restricted account never gets a voter at another site, however
+//! few allowed sites remain. If no cell satisfies the restriction, the account's customers cannot
+//! start conversations. `validate` checks the restrictions themselves, and the `acd` crate
+//! restricts which agents serve these customers.
 
 use std::collections::BTreeSet;
 
@@ -13,15 +16,16 @@ use crate::ids::{AccountId, CellId, SiteId};
 use crate::plan::{FloorPlan, Residency};
 
 impl Cell {
-    /// Whether all its members are where a residency allows it.
+    /// Returns true if `residency` allows the sites of all of the cell's voters.
     pub(super) fn is_within(&self, residency: &Residency) -> bool {
         self.members.keys().all(|site| residency.allows(site))
     }
 }
 
 impl ControlParts {
-    /// Where a cell may have members: where every account allows it whose customers begin there, or have begun there. One of
-    /// whose sites the cell has left has nobody there, and binds nothing.
+    /// Returns the sites where a cell may have voters: the intersection of the residencies of all
+    /// accounts that use or have used the cell. An account whose residency the cell already
+    /// violates has no customers there and is ignored.
     pub fn residency_of(&self, id: CellId) -> Residency {
         let Some((cell, stored)) = self.cells.get(&id).zip(self.plans.last()) else {
             return Residency::default();
@@ -31,7 +35,7 @@ impl ControlParts {
         let here = bound.filter(|(account, found)| {
             found.site == cell.home || self.cells_of(account, &stored.plan).contains(&id)
         });
-        // What was written for an account that the plan lacks by now is still there.
+        // The cell still stores the data of accounts that were removed from the configuration.
         let left = self.left_behind.get(&id).into_iter().flatten();
         let gone = left.filter(|account| !stored.plan.accounts.contains_key(*account));
         let gone = gone.filter_map(|account| {
@@ -44,7 +48,7 @@ impl ControlParts {
         bounds.fold(Residency::default(), |all, one| all.and(one))
     }
 
-    /// Where a cell of a site may have members that is still to be made.
+    /// Returns the sites where a future cell of `home` may have voters.
     pub fn residency_at(&self, home: &SiteId) -> Residency {
         let accounts = self.plans.last().into_iter();
         let accounts = accounts.flat_map(|stored| stored.plan.accounts.values());
@@ -52,7 +56,8 @@ impl ControlParts {
         here.fold(Residency::default(), |all, one| all.and(&one.residency))
     }
 
-    /// Cells in which customers of an account begin by a plan, or have begun.
+    /// Returns the cell in which an account's conversations start under `plan`, and the cells in
+    /// which they started before.
     fn cells_of(&self, account: &AccountId, plan: &FloorPlan) -> BTreeSet<CellId> {
         let found = plan.accounts.get(account);
         let now = found.and_then(|found| self.cell_for(&found.site));
@@ -61,8 +66,9 @@ impl ControlParts {
         before.map(|(cell, _)| *cell).chain(now).collect()
     }
 
-    /// What a plan would have kept elsewhere than it says: each fault with what mends it. What it leaves as it is, is none:
-    /// no loss of a cell keeps anybody from changing the rest.
+    /// Returns the residency restrictions in `plan` that the current placement violates, each with
+    /// a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not block
+    /// unrelated changes.
     pub fn misplaced(&self, plan: &FloorPlan) -> Vec<PlanFault> {
         let in_force = self.plans.last().map(|stored| &stored.plan.accounts);
         let accounts = plan.accounts.iter().filter(|(account, found)| {
@@ -72,7 +78,7 @@ impl ControlParts {
         let bound = accounts.filter(|(_, found)| !found.residency.is_anywhere());
         let faults = bound.filter_map(|(account, found)| {
             let mut cells = self.cells_of(account, plan);
-            // Who has written until now did so where the account was.
+            // Existing data is in the cell of the account's previous site.
             if let Some(stored) = self.plans.last() {
                 cells.extend(self.cells_of(account, &stored.plan));
             }
@@ -86,7 +92,7 @@ impl ControlParts {
             let mut outside = votes.filter(|(_, site)| !found.residency.allows(site));
             let (cell, site) = outside.next()?;
             Some(PlanFault {
-                path: PlanPath::keys(["account", account.as_str(), "residency"]),
+                path: PlanPath::keys(["channel_account", account.as_str(), "residency"]),
                 problem: PlanProblem::KeptOutside {
                     cell: self.cell_name(cell),
                     site: site.to_string(),
@@ -98,7 +104,7 @@ impl ControlParts {
         faults.collect()
     }
 
-    /// What an operator types so that a cell votes within a residency.
+    /// Returns instructions for moving a cell's voters to sites that `residency` allows.
     fn to_move_there(&self, id: CellId, residency: &Residency) -> String {
         let there = cell_members(self);
         let home = self.cells.get(&id).map(|cell| &cell.home);
@@ -106,7 +112,7 @@ impl ControlParts {
             .sites()
             .filter(|site| there.contains_key(*site))
             .collect();
-        // The home stays among those that vote.
+        // Sort the home site first so that it remains a voter site.
         sites.sort_by_key(|site| Some(*site) != home);
         let can_stay = home.is_none_or(|home| residency.allows(home));
         match (can_stay, sites.get(..VOTING_SITES_MIN)) {
@@ -115,23 +121,24 @@ impl ControlParts {
                 let sites: Vec<&str> = sites.iter().map(|site| site.as_str()).collect();
                 let sites = sites.join(" --site ");
                 format!(
-                    "type antiphon layout assign {name} --site {sites}, then antiphon layout apply, and this again once it has \
-                     moved"
+                    "run `antiphon layout assign {name} --site {sites}` and `antiphon layout \
+                     apply`, then retry after the cell has moved"
                 )
             }
             (true, None) => format!(
-                "nodes stand at {} of these sites, and {VOTING_SITES_MIN} are needed: type antiphon join on a machine at \
-                 another one",
+                "only {} of the allowed sites have nodes, but {VOTING_SITES_MIN} are needed: run \
+                 `antiphon join` on a machine at another allowed site",
                 sites.len()
             ),
             (false, _) => {
-                let lacks = "the account's site has no cell of its own yet";
-                format!("{lacks}: type antiphon status, for what it lacks")
+                let lacks = "the channel account's site has no cell of its own yet";
+                format!("{lacks}: run `antiphon status` to see what is missing")
             }
         }
     }
 
-    /// Remembers in which cells an account's customers have begun that begin elsewhere by now: what they wrote is still there.
+    /// Records the cells that restricted accounts have moved away from, because those cells still
+    /// store the accounts' data.
     pub(super) fn keep_left_behind(&mut self, before: &Self) {
         if let Some(stored) = before.plans.last() {
             let accounts = stored.plan.accounts.iter();
@@ -157,14 +164,15 @@ impl ControlParts {
         });
     }
 
-    /// Whether an account's customers begin in a cell.
+    /// Returns true if the account's conversations currently start in `cell`.
     fn begin_in(&self, account: &AccountId, cell: CellId) -> bool {
         let stored = self.plans.last();
         let found = stored.and_then(|stored| stored.plan.accounts.get(account));
         found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
     }
 
-    /// Accounts whose customers begin nowhere, since no cell that would take them is within the residency.
+    /// Returns the accounts whose customers cannot start conversations because their cell violates
+    /// their residency.
     pub fn without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
         let accounts = self.plans.last().into_iter();
         let accounts = accounts.flat_map(|stored| &stored.plan.accounts);
@@ -178,7 +186,7 @@ impl ControlParts {
     }
 }
 
-/// No member of a cell may be where its residency does not allow it.
+/// Checks that the cell's residency allows a voter at each of `sites`.
 pub(super) fn check_sites<'s>(
     parts: &ControlParts,
     id: CellId,

@@ -1,4 +1,4 @@
-//! Claims about where the control group never has anybody vote.
+//! Tests that voter placement never violates data residency.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,15 +26,16 @@ fn bound() -> Residency {
     Residency::at(["dub", "fra", "muc"].map(site).into())
 }
 
-/// Customers of the only account, at home at `fra`, are kept at `dub`, `fra` and `muc`.
+/// Returns a configuration whose only account belongs to `fra` and is restricted to `dub`, `fra`
+/// and `muc`.
 fn bound_plan() -> FloorPlan {
     let mut plan = small_plan();
-    let account = plan.accounts.get_mut(&web()).expect("is there");
+    let account = plan.accounts.get_mut(&web()).expect("the account exists");
     account.residency = bound();
     plan
 }
 
-/// A node at each of five sites.
+/// Extends the cluster to five sites with one node each.
 fn five_sites(mut bench: Bench) -> Bench {
     bench.join_site("muc");
     bench.join_site("dub");
@@ -57,16 +58,16 @@ fn create(bench: &mut Bench, home: &str) -> CellId {
     id
 }
 
-/// The cell of these customers, and one of others.
+/// Builds a cluster with one cell for the restricted account and one unrestricted cell.
 fn with_bound_cell() -> Bench {
     let mut bench = five_sites(Bench::with_three_sites());
     bench
         .ask(apply("p1", 0, bound_plan()))
-        .expect("no cell is there yet");
+        .expect("no cell exists yet");
     let cells = [create(&mut bench, "fra"), create(&mut bench, "iad")];
     for cell in cells {
         let runs = bench.ask(ControlCommand::CellRunning { cell });
-        runs.expect("has begun");
+        runs.expect("the cell starts");
     }
     bench
 }
@@ -83,11 +84,11 @@ fn voting(bench: &Bench, cell: CellId) -> Vec<String> {
 fn declare(bench: &mut Bench, name: &str, state: SiteState) {
     let site = site(name);
     let declared = bench.ask(ControlCommand::DeclareSite { site, state });
-    declared.expect("is known");
+    declared.expect("the site exists");
 }
 
 #[test]
-fn a_cell_stays_within_though_most_of_its_sites_are_lost() {
+fn cell_stays_within_residency_when_most_allowed_sites_are_lost() {
     let mut bench = with_bound_cell();
     assert_eq!(voting(&bench, FIRST_CELL), ["dub", "fra", "muc"]);
     for name in ["dub", "muc"] {
@@ -115,7 +116,7 @@ fn a_cell_stays_within_though_most_of_its_sites_are_lost() {
         site: site("sha"),
         residency: bound(),
     };
-    // Node 2 stands at sha.
+    // Node 2 is at `sha`.
     let named = bench.ask(retired(Some(NodeId(2)), "r2"));
     assert_eq!(named, Err(outside.clone()));
     let assigned = bench.ask(ControlCommand::StageLayout(StageLayout {
@@ -130,30 +131,30 @@ fn a_cell_stays_within_though_most_of_its_sites_are_lost() {
 }
 
 #[test]
-fn a_plan_that_the_present_votes_break_is_refused_until_they_have_moved() {
+fn config_violated_by_current_voters_is_refused_until_they_move() {
     let mut bench = five_sites(Bench::with_cell());
     bench
         .ask(apply("p1", 0, small_plan()))
-        .expect("is bound to nothing");
+        .expect("the account is unrestricted");
     let faults = bench.control.parts().misplaced(&bound_plan());
     let told: Vec<String> = faults.iter().map(ToString::to_string).collect();
-    let fault = "account.web-de.residency: cell main, which keeps what these customers write, votes at iad: type antiphon \
-                 layout assign main --site fra --site dub --site muc, then antiphon layout apply, and this again once it has \
-                 moved";
+    let fault = "channel_account.web-de.residency: cell main stores this channel account's data but has a voter at \
+     iad: run `antiphon layout assign main --site fra --site dub --site muc` and `antiphon layout \
+     apply`, then retry after the cell has moved";
     assert_eq!(told, [fault]);
     let fault = fault.to_owned();
     let refused = bench.ask(apply("p2", 1, bound_plan()));
     assert_eq!(refused, Err(ControlRefusal::PlanMisplaced { fault }));
-    // Nodes 1, 4 and 5 stand at fra, muc and dub.
+    // Nodes 1, 4 and 5 are at `fra`, `muc` and `dub`.
     bench.place(&[1, 4, 5].map(NodeId));
     bench
         .ask(apply("p3", 1, bound_plan()))
-        .expect("it fits now");
+        .expect("the voters now satisfy the residency");
     assert_eq!(home(bench.control.parts()), Ok(FIRST_CELL));
 }
 
 #[test]
-fn nobody_begins_where_the_heir_of_a_lost_cell_may_not_keep_it() {
+fn no_home_cell_while_successor_violates_residency() {
     let mut bench = with_bound_cell();
     assert_eq!(home(bench.control.parts()), Ok(FIRST_CELL));
     let lost = bench.ask(ControlCommand::GiveUpCell(GiveUpCell {
@@ -161,22 +162,22 @@ fn nobody_begins_where_the_heir_of_a_lost_cell_may_not_keep_it() {
         by: staff(),
         cell: FIRST_CELL,
     }));
-    lost.expect("another one runs");
+    lost.expect("another cell is running");
     let parts = bench.control.parts();
     assert_eq!(home(parts), Err(NoHome::Outside));
     let told: Vec<_> = parts.without_home().collect();
     assert_eq!(told, [(&web(), &bound())]);
-    // Everything else can be changed all the same.
+    // Unrelated configuration changes are still accepted.
     let mut other = bound_plan();
-    other.accounts.get_mut(&web()).expect("is there").boost_ms = 1;
-    bench.ask(apply("p2", 1, other)).expect("moves nothing");
-    // The site gets another cell, which takes them.
+    other.accounts.get_mut(&web()).expect("the account exists").boost_ms = 1;
+    bench.ask(apply("p2", 1, other)).expect("the residency is unchanged");
+    // The site gets a new cell, which takes over the customers.
     let cell = create(&mut bench, "fra");
     bench
         .ask(ControlCommand::CellRunning { cell })
-        .expect("has begun");
+        .expect("the cell starts");
     let region = site("fra");
-    // Whoever was named has it first, and knows who began there.
+    // The region goes to the assigned successor first, which knows the customers who started there.
     let heir = CellId(2);
     for (from, to) in [(FIRST_CELL, heir), (heir, cell)] {
         let mut moves = bench.control.parts().regions_to_move();
@@ -186,28 +187,28 @@ fn nobody_begins_where_the_heir_of_a_lost_cell_may_not_keep_it() {
             region: region.clone(),
             cell: to,
         };
-        bench.ask(moved).expect("is taken");
+        bench.ask(moved).expect("the move is recorded");
     }
     assert_eq!(home(bench.control.parts()), Ok(cell));
     assert_eq!(bench.control.parts().without_home().count(), 0);
 }
 
 #[test]
-fn what_customers_have_left_behind_binds_its_cell() {
+fn residual_data_keeps_restricting_its_cell() {
     let mut bench = with_bound_cell();
     let mut moved = bound_plan();
-    let account = moved.accounts.get_mut(&web()).expect("is there");
+    let account = moved.accounts.get_mut(&web()).expect("the account exists");
     account.site = site("muc");
-    // Customers of muc begin in the first cell as well: it has no cell of its own yet.
-    bench.ask(apply("p2", 1, moved)).expect("stays within");
+    // `muc` has no cell of its own yet, so its customers also start in the default cell.
+    bench.ask(apply("p2", 1, moved)).expect("the cell still satisfies the residency");
     let cell = create(&mut bench, "muc");
     bench
         .ask(ControlCommand::CellRunning { cell })
-        .expect("has begun");
+        .expect("the cell starts");
     let region = site("muc");
     bench
         .ask(ControlCommand::MoveRegion { region, cell })
-        .expect("is taken");
+        .expect("the move is recorded");
     let parts = bench.control.parts();
     assert_eq!(home(parts), Ok(cell));
     assert_eq!(
@@ -218,20 +219,20 @@ fn what_customers_have_left_behind_binds_its_cell() {
 }
 
 #[test]
-fn an_account_that_is_taken_out_of_the_plan_binds_what_it_has_left() {
+fn removed_account_keeps_restricting_its_cell() {
     let mut bench = with_bound_cell();
     let mut without = bound_plan();
     without.accounts.remove(&web());
-    bench.ask(apply("p2", 1, without)).expect("is a plan");
+    bench.ask(apply("p2", 1, without)).expect("the configuration is accepted");
     assert_eq!(bench.control.parts().residency_of(FIRST_CELL), bound());
 }
 
-/// Some way to a site.
+/// Returns an arbitrary round-trip time to a site.
 fn away_ms(to: &str, by: u8) -> u32 {
     u32::from(to.as_bytes()[0]) * u32::from(by) % 300
 }
 
-/// One thing that happens, by three numbers.
+/// Submits one command, derived from three random numbers.
 fn happen(bench: &mut Bench, n: usize, (what, at, more): (u8, u8, u8)) {
     let (id, by) = (request(&format!("q{n}")), staff());
     let name = site(SITES[usize::from(at) % SITES.len()]);
@@ -286,7 +287,7 @@ fn happen(bench: &mut Bench, n: usize, (what, at, more): (u8, u8, u8)) {
             site: name,
             away_ms: SITES.map(|to| (site(to), away_ms(to, more))).into(),
         },
-        // The nodes bring about what is wanted, or say something else.
+        // Report either the desired placement or an arbitrary one.
         8 => ControlCommand::PlaceCell(wanted_place(parts, cell)),
         _ => {
             let members = nodes.iter().skip(usize::from(at) % 5).take(3);
@@ -306,7 +307,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn no_decision_has_anybody_vote_outside(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..60)) {
+    fn no_command_sequence_places_voter_outside_residency(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..60)) {
         let mut bench = with_bound_cell();
         SITES.iter().for_each(|name| bench.join_again(name));
         for (n, step) in steps.into_iter().enumerate() {

@@ -1,6 +1,7 @@
-//! Nodes that are to go for good: others take their votes over.
-//! Promise: no group is left with votes at fewer sites than it had, and none with one where it may not be.
-//! Not here: who takes the votes over (`placement`), taking the node out (`decide`).
+//! Decommissioning: permanently takes a node out of service and moves its votes to other nodes.
+//!
+//! Invariant: no group ends up with voters at fewer sites, or at a site that its residency forbids.
+//! `placement` chooses the replacement voters, and `decide` handles the final removal.
 
 use super::command::RetireNode;
 use super::decide::{Decided, Request, living_node};
@@ -44,8 +45,8 @@ pub(super) fn decide(parts: &ControlParts, retire: &RetireNode) -> Decided {
     Ok(request.answered(parts, ControlDone::Nothing, Some(left)))
 }
 
-/// A successor that was named must be able to vote wherever the node does, and stay: two that follow each other would be
-/// followed round and round (`placement`).
+/// Checks that a named successor can vote wherever the node does and is not being decommissioned
+/// itself. Two nodes that succeed each other would make `placement` loop forever.
 fn check_successor(parts: &ControlParts, retire: &RetireNode) -> Result<(), ControlRefusal> {
     let Some(successor) = retire.successor else {
         return Ok(());
@@ -55,7 +56,7 @@ fn check_successor(parts: &ControlParts, retire: &RetireNode) -> Result<(), Cont
     let site = &living_node(parts, retire.node)?.site;
     let follows_in = |cell: &Cell| match cell.members.get(site) == Some(&retire.node) {
         true => may_follow(parts, &cell.members, site, successor),
-        // A second vote stays at its site.
+        // A secondary vote must stay at its site.
         false => there == site && !cell.has_vote(successor),
     };
     let mut cells = cells_of_node(parts, retire.node).filter_map(|id| parts.cells.get(&id));
@@ -72,7 +73,7 @@ fn check_successor(parts: &ControlParts, retire: &RetireNode) -> Result<(), Cont
     }
 }
 
-/// Every group must have votes at as many sites without the node as with it.
+/// Checks that every group still has voters at enough sites without the node.
 pub(super) fn check_without(
     parts: &ControlParts,
     node: NodeId,
@@ -82,7 +83,7 @@ pub(super) fn check_without(
     if let Some(found) = after.nodes.get_mut(&node) {
         found.leaving = Some(leaving.clone());
     }
-    // The oldest node votes alone until there are three sites.
+    // The oldest node is the only voter until there are three sites.
     let oldest = parts.living_nodes().map(|(id, _)| id).next();
     let keeps = match control_voters(parts).len() {
         ..VOTING_SITES_MIN => Some(node) != oldest,

@@ -1,7 +1,9 @@
-//! How sites are: judged by who hears whom, declared when it lasts.
-//! Promise: pure; nothing is judged without the word of a majority of sites; what comes and goes is not declared.
-//! A site that was down has its work back only when an operator says so, or after it was well for the plan's `failback`.
-//! Not here: asking the sites (`node`), what cells do about silent agents (`cell`).
+//! Site health: assessed from the reachability that sites report, and recorded once it is stable.
+//!
+//! The logic is pure. No assessment is made without reports from a majority of sites, and
+//! short-lived changes are not recorded. A site that was down fails back only when an operator
+//! resumes it, or after it has been healthy for the routing configuration's `failback` period. The
+//! `control-plane` crate collects the reports, and the `acd` crate handles disconnected agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,51 +11,54 @@ use super::placement::control_voters;
 use super::state::{ControlParts, Site};
 use crate::ids::{CellTime, NodeId, SiteId};
 
-/// A site must have been worse for this long before it is declared, in milliseconds.
+/// How long a site's health must be worse than recorded before the change is recorded, in
+/// milliseconds.
 pub const WORSE_AFTER_MS: u64 = 3_000;
-/// A site must have been better for this long before it is declared, in milliseconds.
+/// How long a site's health must be better than recorded before the change is recorded, in
+/// milliseconds.
 pub const BETTER_AFTER_MS: u64 = 30_000;
 
-/// A site that is down for this long has others vote in its place, in milliseconds. It counts from the entry that declared
-/// it down, whoever leads meanwhile.
+/// How long a site must be down before its votes move to other sites, in milliseconds. The time
+/// counts from the entry that declared the site down, so a leader change does not reset it.
 pub const GIVEN_UP_AFTER_MS: u64 = 600_000;
 
-/// How a site is, from well to lost.
+/// The health of a site, ordered from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SiteState {
-    /// Every other site hears all its nodes.
+    /// Every other site can reach all of the site's nodes.
     #[default]
     Up,
-    /// Some site does not hear all its nodes.
+    /// Some other site cannot reach all of the site's nodes.
     Degraded,
-    /// No other site hears any of its nodes.
+    /// No other site can reach any of the site's nodes.
     Down,
-    /// The same for so long that others vote in its place, where there is room.
+    /// The site has been down for so long that its votes move to spare sites, if there are any.
     GivenUp,
 }
 
-/// What a site does not do any more because it was lost, until an operator resumes it. One that was empty when it went down
-/// has lost nothing.
+/// The roles that have moved away from a site because of an outage. They return when the site is
+/// resumed. A site that was drained when it went down does not fail over.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lost {
-    /// It does everything.
+    /// The site has not failed over.
     #[default]
     Nothing,
-    /// Others lead its cells.
+    /// Other sites lead the site's cells.
     Lead,
-    /// Others also vote in its place, where there is room.
+    /// Other sites lead the site's cells, and spare sites, if any, also hold its votes.
     Votes,
 }
 
-/// Finds sites that were down and are to have their work back by themselves.
+/// Finds recovered sites that are due for automatic failback.
 #[derive(Debug, Default)]
 pub struct Failback {
-    /// Since when each of them has been well.
+    /// For each site awaiting failback, when it was first seen healthy.
     since: BTreeMap<SiteId, u64>,
 }
 
 impl Failback {
-    /// Sites whose time has come. `now_ms` never goes back.
+    /// Returns the sites that have been healthy for the configured `failback` period. `now_ms` must
+    /// be monotonic.
     pub fn due(&mut self, parts: &ControlParts, now_ms: u64) -> Vec<SiteId> {
         let after_ms = parts
             .plans
@@ -74,10 +79,10 @@ impl Failback {
     }
 }
 
-/// Which nodes each site hears, its own among them. A site that does not answer is missing.
+/// The nodes that each site can reach, including its own. Sites that did not respond are omitted.
 pub type Heard = BTreeMap<SiteId, BTreeSet<NodeId>>;
 
-/// How each site is at present; `None` where no majority of the sites says.
+/// Returns the observed health of each site, or `None` unless a majority of sites reported.
 pub fn judge(parts: &ControlParts, heard: &Heard) -> Option<BTreeMap<SiteId, SiteState>> {
     let mut nodes: BTreeMap<&SiteId, BTreeSet<NodeId>> = BTreeMap::new();
     for (id, node) in parts.living_nodes().filter(|(_, node)| node.stays()) {
@@ -104,17 +109,20 @@ pub fn judge(parts: &ControlParts, heard: &Heard) -> Option<BTreeMap<SiteId, Sit
     Some(judged.collect())
 }
 
-/// A group that does not get along.
+/// A Raft group that cannot form a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stuck<'a> {
     /// The control group.
     Control,
-    /// The cell of this name.
+    /// The cell with this name.
     Cell(&'a str),
 }
 
-/// The first group that has no majority without this site: none of its other voters hears enough of them. `hears` says to
-/// which nodes each node has a connection that answered; who did not answer counts for nobody.
+/// Returns the first group that has no quorum without `site`, meaning that none of its other voters
+/// can reach a majority.
+///
+/// `reachable` maps each node to the peers that it has a working connection to. Nodes that did not
+/// report are counted as down.
 pub fn stuck_without<'a>(
     parts: &'a ControlParts,
     site: &SiteId,
@@ -139,16 +147,19 @@ pub fn stuck_without<'a>(
     Some(Stuck::Cell(&stuck.name))
 }
 
-/// Finds what has lasted long enough to be declared.
+/// Debounces site health: reports a change only after it has lasted long enough.
 #[derive(Debug, Default)]
 pub struct Lasting {
-    /// Sites that are not as declared: whether they are worse, and since when.
+    /// The sites whose observed health differs from the recorded one: whether it is worse, and when
+    /// that was first seen.
     since: BTreeMap<SiteId, (bool, CellTime)>,
 }
 
 impl Lasting {
-    /// Sites whose present state is to be declared. `now` is control time. What was not declared yet begins anew without a
-    /// judgement and under another leader, which is a matter of seconds.
+    /// Returns the sites whose new state should be recorded now. `now` is control time.
+    ///
+    /// Pending changes restart their timers when `observed` is `None` and after a leader change,
+    /// which delays them only by seconds.
     pub fn due(
         &mut self,
         parts: &ControlParts,

@@ -1,4 +1,4 @@
-//! Claims about how sites are judged and declared.
+//! Tests for the assessment and debouncing of site health.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::state_test::{Bench, apply, site};
 use super::{ControlCommand, ControlRefusal};
 use crate::ids::{CellId, CellTime, NodeId};
 
-/// What nodes of `fra`, `sha` and `iad` hear; the nodes are 1, 2 and 3.
+/// Builds reachability reports. The nodes of `fra`, `sha` and `iad` are 1, 2 and 3.
 fn heard(rows: &[(&str, &[u64])]) -> Heard {
     let row = |(from, nodes): &(&str, &[u64])| {
         let nodes: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).collect();
@@ -28,7 +28,7 @@ fn judged(heard: &Heard) -> Option<[SiteState; 3]> {
 }
 
 #[test]
-fn a_site_that_no_other_hears_is_down_and_one_that_some_hear_is_degraded() {
+fn unreachable_site_is_down_and_partly_reachable_site_is_degraded() {
     use SiteState::{Degraded, Down, Up};
     let well = heard(&[
         ("fra", &[1, 2, 3]),
@@ -41,10 +41,11 @@ fn a_site_that_no_other_hears_is_down_and_one_that_some_hear_is_degraded() {
     let cut = heard(&[("fra", &[1, 2, 3]), ("sha", &[1, 2]), ("iad", &[1, 3])]);
     assert_eq!(judged(&cut), Some([Up, Degraded, Degraded]));
     let alone = heard(&[("fra", &[1])]);
-    assert_eq!(judged(&alone), None, "a minority judges nobody");
+    assert_eq!(judged(&alone), None, "a minority of sites cannot assess health");
 }
 
-/// The group that is stuck without the first site, by what the nodes that answer hear.
+/// Returns the group that has no quorum without `fra`, given the peers that each responding node
+/// reaches.
 fn stuck<'a>(bench: &'a Bench, rows: &[(u64, &[u64])]) -> Option<Stuck<'a>> {
     let row = |(from, nodes): &(u64, &[u64])| {
         let nodes = nodes.iter().copied().map(NodeId).collect();
@@ -55,18 +56,19 @@ fn stuck<'a>(bench: &'a Bench, rows: &[(u64, &[u64])]) -> Option<Stuck<'a>> {
 }
 
 #[test]
-fn without_a_site_the_others_get_along_while_a_majority_of_votes_answers_and_hears_each_other() {
+fn groups_survive_site_loss_while_a_connected_majority_responds() {
     let mut bench = Bench::with_cell();
     let running = ControlCommand::CellRunning { cell: CellId(1) };
-    bench.ask(running).expect("it runs");
+    bench.ask(running).expect("the cell starts");
     assert_eq!(stuck(&bench, &[(2, &[3]), (3, &[2])]), None);
     let one_line = stuck(&bench, &[(2, &[3]), (3, &[])]);
-    assert_eq!(one_line, None, "who leads may be whom the others hear");
+    assert_eq!(one_line, None, "one node that reaches a majority is enough");
     let control = Some(Stuck::Control);
-    assert_eq!(stuck(&bench, &[(2, &[3])]), control, "3 is silent");
+    assert_eq!(stuck(&bench, &[(2, &[3])]), control, "node 3 did not respond");
     assert_eq!(stuck(&bench, &[(2, &[1]), (3, &[1])]), control);
     assert_eq!(stuck(&bench, &[(1, &[2, 3]), (2, &[1])]), control);
-    // Of five sites three may be left and be a majority, but not of a cell that votes at the first three.
+    // Three of five sites are a majority of the control group, but not of a cell that votes at the
+    // first three sites.
     bench.join_site("rom");
     bench.join_site("lis");
     let three = stuck(&bench, &[(3, &[4, 5]), (4, &[3, 5]), (5, &[3, 4])]);
@@ -74,7 +76,7 @@ fn without_a_site_the_others_get_along_while_a_majority_of_votes_answers_and_hea
 }
 
 #[test]
-fn a_site_is_declared_down_after_3_seconds_and_up_after_30_without_a_fault() {
+fn site_is_declared_down_after_3_seconds_and_up_after_30() {
     assert_eq!((WORSE_AFTER_MS, BETTER_AFTER_MS), (3_000, 30_000));
     let mut bench = Bench::with_three_sites();
     let mut lasting = Lasting::default();
@@ -85,12 +87,12 @@ fn a_site_is_declared_down_after_3_seconds_and_up_after_30_without_a_fault() {
     let down = vec![(site("iad"), SiteState::Down)];
     assert_eq!(look(&bench, SiteState::Down, 0), []);
     assert_eq!(look(&bench, SiteState::Down, 2_999), []);
-    assert_eq!(look(&bench, SiteState::Up, 3_000), [], "it was a blink");
+    assert_eq!(look(&bench, SiteState::Up, 3_000), [], "the outage was too short");
     assert_eq!(look(&bench, SiteState::Degraded, 4_000), []);
     assert_eq!(
         look(&bench, SiteState::Down, 7_000),
         down,
-        "worse all along"
+        "the site has been unhealthy throughout"
     );
     let declare = |state| ControlCommand::DeclareSite {
         site: site("iad"),
@@ -105,7 +107,7 @@ fn a_site_is_declared_down_after_3_seconds_and_up_after_30_without_a_fault() {
 }
 
 #[test]
-fn a_site_is_given_up_ten_minutes_after_it_was_declared_down_whoever_leads_meanwhile() {
+fn extended_outage_starts_after_ten_minutes_despite_leader_changes() {
     assert_eq!(GIVEN_UP_AFTER_MS, 600_000);
     let mut bench = Bench::with_three_sites();
     let declared = ControlCommand::DeclareSite {
@@ -127,13 +129,13 @@ fn a_site_is_given_up_ten_minutes_after_it_was_declared_down_whoever_leads_meanw
     assert_eq!(look(&mut second, SiteState::Down, 599_999), []);
     let given_up = [(site("iad"), SiteState::GivenUp)];
     assert_eq!(look(&mut second, SiteState::Down, 600_000), given_up);
-    assert_eq!(look(&mut third, SiteState::Up, 601_000), [], "it is back");
-    assert_eq!(look(&mut third, SiteState::Down, 602_000), [], "a blink");
+    assert_eq!(look(&mut third, SiteState::Up, 601_000), [], "the site is reachable again");
+    assert_eq!(look(&mut third, SiteState::Down, 602_000), [], "the recovery was brief, but the debounce restarts");
     assert_eq!(look(&mut third, SiteState::Down, 605_000), given_up);
 }
 
 #[test]
-fn only_a_site_that_exists_is_declared_and_a_repeat_changes_nothing() {
+fn setting_site_state_is_idempotent_and_needs_existing_site() {
     let mut bench = Bench::with_three_sites();
     let declare = |name| ControlCommand::DeclareSite {
         site: site(name),
@@ -146,7 +148,7 @@ fn only_a_site_that_exists_is_declared_and_a_repeat_changes_nothing() {
 }
 
 #[test]
-fn a_site_that_was_down_has_its_work_back_by_itself_only_where_the_plan_says_so() {
+fn automatic_failback_happens_only_if_configured() {
     let mut bench = Bench::with_three_sites();
     let mut failback = Failback::default();
     let declare = |state| ControlCommand::DeclareSite {
@@ -159,7 +161,7 @@ fn a_site_that_was_down_has_its_work_back_by_itself_only_where_the_plan_says_so(
     assert_eq!(
         failback.due(bench.control.parts(), 90_000_000),
         [],
-        "by hand"
+        "failback is manual by default"
     );
 
     let mut plan = small_plan();
@@ -173,7 +175,7 @@ fn a_site_that_was_down_has_its_work_back_by_itself_only_where_the_plan_says_so(
     assert_eq!(
         failback.due(bench.control.parts(), 90_600_000),
         [],
-        "not well"
+        "the site is degraded"
     );
     bench.ask(declare(SiteState::Up)).expect("is declared");
     assert_eq!(failback.due(bench.control.parts(), 90_700_000), []);
@@ -182,13 +184,13 @@ fn a_site_that_was_down_has_its_work_back_by_itself_only_where_the_plan_says_so(
 }
 
 #[test]
-fn a_new_cell_whose_home_is_lost_before_it_has_begun_is_begun_by_another_member() {
+fn another_member_bootstraps_cell_if_home_site_is_down() {
     let mut bench = Bench::with_cell();
     let first = |bench: &Bench| {
         let parts = bench.control.parts();
         first_member(parts, &parts.cells[&CellId(1)])
     };
-    assert_eq!(first(&bench), Some(NodeId(1)), "it is at home");
+    assert_eq!(first(&bench), Some(NodeId(1)), "it is at the home site");
     let (site, state) = (site("fra"), SiteState::Down);
     let declared = ControlCommand::DeclareSite { site, state };
     bench.ask(declared).expect("the site exists");

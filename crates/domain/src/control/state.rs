@@ -1,6 +1,7 @@
-//! The control state and how entries change it.
-//! Promise: `evolve` is total; a refusal or a defect changes nothing; ids are never used again.
-//! Not here: the decisions (`decide`), the stored form (`wire`).
+//! The control group's state, and how log entries change it.
+//!
+//! Invariants: `evolve` never fails, a refusal or a panic changes nothing, and IDs are never
+//! reused. The decisions are in `decide`, and the serialized form is in the `codec` crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,190 +26,198 @@ use crate::ids::{
 };
 use crate::plan::{FloorPlan, VersionedPlan};
 
-/// Versions of the plan that are kept: enough to compare with last week's, and to go back to it. A plan comes
-/// in as at most 1 MiB of text, so that they take a few tens of MiB at most; versions share nothing.
+/// The number of routing configuration versions that are retained: enough to compare with last
+/// week's version and roll back to it. Versions share no data, and each is at most 1 MiB of text,
+/// so together they take at most a few tens of MiB.
 pub const PLANS_KEPT: usize = 16;
-/// Living nodes of a cluster: five sites with twelve nodes each.
+/// Maximum number of nodes in a cluster: enough for five sites with twelve nodes each.
 pub const NODES_MAX: usize = 64;
-/// Records of removed nodes that are kept, for a sentence that says what became of a node.
+/// The number of records of removed nodes that are retained, so that messages can explain what
+/// happened to a node.
 pub const REMOVED_NODES_KEPT: usize = 256;
-/// Cells that ever existed: groups per node are to stay in the tens.
+/// Maximum number of cells ever created, including abandoned ones. It keeps the number of Raft
+/// groups per node in the tens.
 pub const CELLS_MAX: usize = 64;
 
-/// The cluster itself.
+/// The identity and settings of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
-    /// Its id.
+    /// The ID of the cluster.
     pub id: ClusterId,
-    /// Its name for people.
+    /// The cluster's display name.
     pub name: String,
-    /// Its timing profile.
+    /// The cluster's timing profile.
     pub profile: Profile,
-    /// All sites share one cell; else each has its own.
+    /// If true, all sites share one cell. Otherwise each site has its own.
     pub one_cell: bool,
 }
 
-/// A site.
+/// The control group's record of a site.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Site {
-    /// IANA time zone.
+    /// The site's IANA time zone.
     pub time_zone: String,
-    /// How it is, as it was declared last.
+    /// The site's last recorded health.
     pub state: SiteState,
-    /// Since when, Unix milliseconds, for display.
+    /// When the site entered this state, in Unix milliseconds, for display.
     pub since_wall_ms: u64,
-    /// Since when, in control time.
+    /// When the site entered this state, in control time. An extended outage counts from when the
+    /// site went down.
     pub since: CellTime,
-    /// What it does not do any more because it was down.
+    /// The roles that have moved to other sites because of an outage.
     pub lost: Lost,
-    /// Set while an operator wants it empty.
+    /// The details of the drain, if the site is drained.
     pub drained: Option<Drained>,
-    /// Round trips to other sites, as far as they were measured.
+    /// The measured round-trip times to other sites, in milliseconds.
     pub away_ms: Away,
 }
 
-/// A node or a site is to be empty: it leads nothing and serves no clients.
+/// The details of a drain. A drained node or site leads no groups and serves no clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drained {
-    /// Since when, Unix milliseconds, for display.
+    /// When the drain started, in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// Who wanted it.
+    /// The operator who requested the drain.
     pub by: StaffId,
-    /// Why, for people.
+    /// The reason, for display.
     pub reason: String,
-    /// Clients are sent elsewhere within this time, in milliseconds.
+    /// The period over which clients are moved to other nodes, in milliseconds.
     pub spread_ms: u64,
 }
 
-/// A node.
+/// The control group's record of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its name.
+    /// The name of the node.
     pub name: NodeName,
-    /// Its site.
+    /// The node's site.
     pub site: SiteId,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addresses: Addresses,
-    /// The program's version that it runs.
+    /// The node's software version.
     pub program: String,
-    /// The newest machine version that this program knows.
+    /// The newest state machine version that the node supports.
     pub machine: MachineVersion,
-    /// The request that made it a member; `None` for the founder.
+    /// The ID of the node's join request, or `None` for the node that bootstrapped the cluster.
     pub request_id: Option<RequestId>,
-    /// Hash of that request, without the addresses and the program, which change at a restart.
+    /// A hash of the join request. It excludes the addresses and the software version, which can
+    /// change on restart.
     pub fingerprint: u64,
-    /// When it joined, Unix milliseconds, for display.
+    /// When the node joined, in Unix milliseconds, for display.
     pub joined_wall_ms: u64,
-    /// Set while others take its votes over.
+    /// The details of the decommissioning, once it has started.
     pub leaving: Option<Leaving>,
-    /// Set while an operator wants it empty.
+    /// The details of the drain, if the node is drained.
     pub drained: Option<Drained>,
-    /// It has been away for so long that others of its site vote instead.
+    /// Whether the node has been unavailable for so long that other nodes of its site vote instead.
     pub absent: bool,
-    /// When it was removed, Unix milliseconds, for display; `None` for a living node.
+    /// When the node was removed, in Unix milliseconds, for display. `None` for a current member.
     pub removed_wall_ms: Option<u64>,
 }
 
 impl Node {
-    /// Whether it is a member and nobody wants it gone.
+    /// Returns true if the node is a member and is not being decommissioned.
     pub fn stays(&self) -> bool {
         self.removed_wall_ms.is_none() && self.leaving.is_none()
     }
 }
 
-/// A node is on its way out.
+/// The details of a node's decommissioning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leaving {
-    /// Since when, Unix milliseconds, for display.
+    /// When the decommissioning started, in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// Who wanted it.
+    /// The operator who requested the decommissioning.
     pub by: StaffId,
-    /// The node that takes its votes over, if one was named.
+    /// The node that takes over the votes, if the operator named one.
     pub successor: Option<NodeId>,
 }
 
-/// A cell, as the control group knows it.
+/// The control group's record of a cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
-    /// Its name.
+    /// The name of the cell.
     pub name: String,
-    /// Where its leader is preferred.
+    /// The cell's home site, where its leader should run.
     pub home: SiteId,
-    /// Its voters: one node per site.
+    /// The primary voter at each site.
     pub members: BTreeMap<SiteId, NodeId>,
-    /// A second voter at some of these sites: the cell stays at its home when one node of it is lost.
+    /// The secondary voter at each site that has two voters. It lets leadership stay at the home
+    /// site when one node there fails.
     pub deputies: BTreeMap<SiteId, NodeId>,
-    /// Whether its first election happened. A node whose log of a running cell is empty must
-    /// not start the cell again: it would vote twice.
+    /// Whether the cell has held its first election. A node with an empty log for a running cell
+    /// must not bootstrap it again, because the node could vote twice.
     pub running: bool,
 }
 
 impl Cell {
-    /// Everybody who votes in it.
+    /// Returns all voters, primary and secondary.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.values().chain(self.deputies.values()).copied()
     }
 
-    /// Whether a node votes in it.
+    /// Returns true if the node is a voter in this cell.
     pub fn has_vote(&self, node: NodeId) -> bool {
         self.voters().any(|voter| voter == node)
     }
 }
 
-/// A version of the plan with its history.
+/// A version of the routing configuration, with its author and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredPlan {
-    /// Its version.
+    /// The version number.
     pub version: PlanVersion,
-    /// When it came into force, Unix milliseconds, for display.
+    /// When this version was applied, in Unix milliseconds, for display.
     pub wall_ms: u64,
-    /// Who applied it.
+    /// The operator who applied this version.
     pub by: StaffId,
-    /// Its content.
+    /// The routing configuration.
     pub plan: Arc<FloorPlan>,
 }
 
-/// Everything that the control machine knows, as a snapshot holds it.
+/// The complete state of the control state machine, as stored in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControlParts {
-    /// The last entry that was applied.
+    /// The index of the last applied log entry.
     pub applied: LogIndex,
-    /// Control time.
+    /// Control time: a monotonic clock in milliseconds that advances only with log entries.
     pub now: CellTime,
-    /// The wall clock of the last entry, Unix milliseconds.
+    /// The wall clock of the last applied entry, in Unix milliseconds.
     pub wall_ms: u64,
-    /// The cluster; `None` before `Found`.
+    /// The cluster's identity and settings, or `None` before it is bootstrapped.
     pub cluster: Option<Cluster>,
-    /// The id of the next node.
+    /// The ID to assign to the next node.
     pub next_node: NodeId,
-    /// The id of the next cell.
+    /// The ID to assign to the next cell.
     pub next_cell: CellId,
-    /// Sites.
+    /// All sites, by ID.
     pub sites: BTreeMap<SiteId, Site>,
-    /// Nodes, the removed ones too.
+    /// All nodes by ID, including the retained records of removed nodes.
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Cells.
+    /// All cells by ID, excluding abandoned ones.
     pub cells: BTreeMap<CellId, Cell>,
-    /// Cells that are gone for good.
+    /// The cells that were permanently abandoned.
     pub given_up: BTreeMap<CellId, GivenUp>,
-    /// Where operators have cells vote.
+    /// The operator-defined layouts, which specify where cells have voters.
     pub layouts: Layouts,
-    /// Buckets.
+    /// The map from customer buckets to cells.
     pub buckets: BucketMap,
-    /// Other cells that regions have had, or are to have.
+    /// The previous owners and the assigned successor of each region that has any.
     pub descents: BTreeMap<SiteId, Descent>,
-    /// Accounts whose customers have begun in a cell and begin elsewhere by now: what they wrote is still there.
+    /// For each cell, the restricted channel accounts that have moved to another cell but whose
+    /// data it still stores.
     pub left_behind: BTreeMap<CellId, BTreeSet<AccountId>>,
-    /// Agents who belong, or have belonged, to another cell than their sites said.
+    /// The explicit placements of agents who belong, or once belonged, to a cell other than their
+    /// site's.
     pub seats: BTreeMap<AgentId, Seat>,
-    /// The last versions of the plan, oldest first.
+    /// The retained versions of the routing configuration, oldest first. The last one is active.
     pub plans: Vec<Arc<StoredPlan>>,
-    /// Remembered requests.
+    /// The idempotency tables, one per scope.
     pub requests: BTreeMap<RequestPlace, Requests>,
 }
 
 impl ControlParts {
-    /// Nodes that have not been removed, in order of their ids.
+    /// Returns the nodes that have not been removed, in ID order.
     pub fn living_nodes(&self) -> impl Iterator<Item = (NodeId, &Node)> {
         self.nodes
             .iter()
@@ -216,20 +225,21 @@ impl ControlParts {
             .map(|(id, node)| (*id, node))
     }
 
-    /// Sites that have nodes, in order.
+    /// Returns the sites that have at least one member node, in ID order.
     pub fn living_sites(&self) -> impl Iterator<Item = (&SiteId, &Site)> {
         let has_nodes = |id: &SiteId| self.living_nodes().any(|(_, node)| node.site == *id);
         self.sites.iter().filter(move |(id, _)| has_nodes(id))
     }
 
-    /// A cell's name, also of one that was given up; its number where the name has not come here yet.
+    /// Returns the name of a cell, even an abandoned one. Falls back to the cell's ID if this
+    /// replica does not know the cell yet.
     pub fn cell_name(&self, id: CellId) -> String {
         let known = self.cells.get(&id).map(|cell| &cell.name);
         let known = known.or_else(|| self.given_up.get(&id).map(|gone| &gone.name));
         known.cloned().unwrap_or_else(|| id.to_string())
     }
 
-    /// The version of the plan in force, 0 for none.
+    /// Returns the version of the active routing configuration, or 0 if there is none.
     pub fn plan_version(&self) -> PlanVersion {
         self.plans
             .last()
@@ -261,29 +271,30 @@ impl Default for ControlParts {
     }
 }
 
-/// The control machine.
+/// The control group's replicated state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Control {
     parts: ControlParts,
 }
 
 impl Control {
-    /// An empty machine, before `Found`.
+    /// Creates an empty state machine for a cluster that is not bootstrapped yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The machine that a snapshot holds.
+    /// Restores a state machine from a snapshot's state.
     pub fn from_parts(parts: ControlParts) -> Self {
         Self { parts }
     }
 
-    /// The state, to read. A clone of it is a snapshot: the plans in it are shared.
+    /// Returns the current state. A clone of it serves as a snapshot and shares the routing
+    /// configurations.
     pub fn parts(&self) -> &ControlParts {
         &self.parts
     }
 
-    /// The plan in force with its version.
+    /// Returns the active routing configuration with its version.
     pub fn plan(&self) -> Option<VersionedPlan> {
         let stored = self.parts.plans.last()?;
         Some(VersionedPlan {
@@ -292,12 +303,14 @@ impl Control {
         })
     }
 
-    /// The cell in which a conversation of this bucket is born; `None` before the first cell.
+    /// Returns the cell in which this bucket's conversations are created, or `None` if no cell
+    /// exists yet.
     pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
         self.parts.buckets.cell_of(region, bucket)
     }
 
-    /// Applies one committed entry. Total: a defect is answered, and changes nothing but time.
+    /// Applies one committed entry. A panic during the decision is returned as a refusal, and then
+    /// only the time and the applied index advance.
     pub fn apply(&mut self, index: LogIndex, entry: &ControlEntry) -> ControlApplied {
         self.parts.applied = index;
         self.parts.now = self.parts.now.max(entry.at);
@@ -416,7 +429,7 @@ impl Control {
         parts.keep_left_behind(&before);
     }
 
-    /// Every other node is gone, and with it all that was wanted of it.
+    /// Removes all nodes except the survivor, and clears all drains, failovers and layouts.
     fn refound(&mut self, refound: &Refound) {
         let others: Vec<NodeId> = self.parts.living_nodes().map(|(id, _)| id).collect();
         for id in others.into_iter().filter(|id| *id != refound.node) {
@@ -452,7 +465,8 @@ impl Control {
         if parts.buckets.first.is_none() {
             parts.buckets.begin(id, parts.sites.keys());
         } else if parts.is_forming() {
-            // Nobody of the region has been served (`home_of`).
+            // No customer of this region has been served yet (see `home_cell`), so no handover is
+            // needed.
             parts.buckets.give_region(&cell.home, id);
         }
         parts.cells.insert(id, cell.clone());
@@ -466,7 +480,8 @@ impl Control {
             return;
         };
         let lost = match state {
-            // What was empty when it was switched off led nothing, however long it is off.
+            // A site that was drained before it went down led nothing, so it does not fail over
+            // however long it is down.
             SiteState::GivenUp if site.lost != Lost::Nothing => Lost::Votes,
             SiteState::Down if !is_empty => Lost::Lead,
             _ => Lost::Nothing,

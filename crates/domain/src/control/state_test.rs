@@ -1,4 +1,4 @@
-//! Claims about the control machine, one test each.
+//! Tests for the control state machine, and the fixture that the other control tests share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ fn profile_of(name: &str) -> SiteProfile {
     }
 }
 
-/// A control machine with its log.
+/// A control state machine with a simulated log index and clock.
 pub(super) struct Bench {
     pub(super) control: Control,
     index: u64,
@@ -62,7 +62,7 @@ impl Bench {
 
     fn founded() -> Self {
         let mut bench = Self::new();
-        bench.ask(found("c1")).expect("the first entry founds");
+        bench.ask(found("c1")).expect("the first entry bootstraps the cluster");
         bench
     }
 
@@ -92,7 +92,8 @@ impl Bench {
         joined.expect("joins");
     }
 
-    /// Makes these nodes the voters of the only cell: the first of each site, and one beside it.
+    /// Makes `nodes` the voters of the only cell. The first node listed for a site is its primary
+    /// voter, and the second is its secondary voter.
     pub(super) fn place(&mut self, nodes: &[NodeId]) {
         let (mut members, mut deputies) = (BTreeMap::new(), BTreeMap::new());
         for id in nodes {
@@ -174,7 +175,7 @@ fn retire(id: &str, node: u64, successor: Option<u64>) -> ControlCommand {
     })
 }
 
-/// The members that the first cell should have, in the order of their sites.
+/// Returns the desired primary voters of the first cell, ordered by site.
 fn wanted(bench: &Bench) -> Vec<u64> {
     let parts = bench.control.parts();
     let wanted = wanted_members(parts, FIRST_CELL);
@@ -221,7 +222,7 @@ fn in_force(version: u64) -> ControlReply {
 }
 
 #[test]
-fn nothing_is_done_before_the_cluster_is_founded() {
+fn commands_are_refused_before_bootstrap() {
     assert_eq!(
         Bench::new().ask(join("j1", "a", "fra")),
         Err(ControlRefusal::NotFounded)
@@ -229,7 +230,7 @@ fn nothing_is_done_before_the_cluster_is_founded() {
 }
 
 #[test]
-fn a_cluster_is_founded_once_and_a_repeat_gets_the_first_answer() {
+fn bootstrap_is_idempotent_and_happens_once() {
     let mut bench = Bench::founded();
     let parts = bench.control.parts().clone();
     assert_eq!(
@@ -244,7 +245,7 @@ fn a_cluster_is_founded_once_and_a_repeat_gets_the_first_answer() {
 }
 
 #[test]
-fn node_ids_are_counted_and_never_used_again() {
+fn node_ids_are_sequential_and_never_reused() {
     let mut bench = Bench::founded();
     assert_eq!(
         bench.ask(join("j2", "fra-n2", "fra")),
@@ -258,7 +259,7 @@ fn node_ids_are_counted_and_never_used_again() {
 }
 
 #[test]
-fn a_repeated_join_gets_the_same_id_however_late() {
+fn retried_join_gets_same_id_at_any_time() {
     let mut bench = Bench::founded();
     bench.ask(join("j2", "fra-n2", "fra")).expect("joins");
     bench.now = 90_000_000;
@@ -278,7 +279,7 @@ fn a_repeated_join_gets_the_same_id_however_late() {
 }
 
 #[test]
-fn a_name_in_use_by_a_living_node_is_refused() {
+fn refuses_name_of_current_member() {
     let mut bench = Bench::founded();
     let refusal = ControlRefusal::NodeNameInUse {
         name: NodeName::new("fra-n1").expect("well formed"),
@@ -288,7 +289,7 @@ fn a_name_in_use_by_a_living_node_is_refused() {
 }
 
 #[test]
-fn another_profile_is_refused_at_join_and_at_restart() {
+fn refuses_mismatched_profile_at_join_and_restart() {
     let mut bench = Bench::founded();
     let refusal = ControlRefusal::ProfileDiffers {
         cluster: Profile::Lan,
@@ -310,7 +311,7 @@ fn another_profile_is_refused_at_join_and_at_restart() {
 }
 
 #[test]
-fn a_restarted_node_announces_its_addresses_and_a_repeat_changes_nothing() {
+fn address_announcement_is_idempotent() {
     let mut bench = Bench::founded();
     let moved = NodeAddress {
         node: NodeId(1),
@@ -335,7 +336,7 @@ fn a_restarted_node_announces_its_addresses_and_a_repeat_changes_nothing() {
 }
 
 #[test]
-fn a_removed_node_is_told_so_and_a_member_of_a_cell_is_not_removed() {
+fn remove_refuses_voters_and_reports_removed_nodes() {
     let mut bench = Bench::with_cell();
     let refusal = ControlRefusal::NodeInCell {
         node: NodeId(2),
@@ -357,7 +358,7 @@ fn a_removed_node_is_told_so_and_a_member_of_a_cell_is_not_removed() {
 }
 
 #[test]
-fn the_vote_of_a_node_that_leaves_goes_to_its_own_site_first_and_then_to_one_without_a_vote() {
+fn decommissioned_vote_moves_within_site_then_to_spare_site() {
     let mut bench = Bench::with_cell();
     assert_eq!(wanted(&bench), [1, 3, 2], "fra, iad, sha");
     for (id, name, site) in [("j4", "lhr-n1", "lhr"), ("j5", "sha-n2", "sha")] {
@@ -366,7 +367,7 @@ fn the_vote_of_a_node_that_leaves_goes_to_its_own_site_first_and_then_to_one_wit
     assert_eq!(bench.ask(retire("r1", 2, None)), Ok(ControlDone::Nothing));
     assert_eq!(wanted(&bench), [1, 3, 5], "the second node of sha");
     assert_eq!(bench.ask(retire("r2", 5, None)), Ok(ControlDone::Nothing));
-    assert_eq!(wanted(&bench), [1, 3, 4], "sha has nobody left: lhr");
+    assert_eq!(wanted(&bench), [1, 3, 4], "sha has no node left, so lhr votes");
     let voters = control_voters(bench.control.parts());
     assert_eq!(
         voters.into_values().collect::<Vec<_>>(),
@@ -375,7 +376,7 @@ fn the_vote_of_a_node_that_leaves_goes_to_its_own_site_first_and_then_to_one_wit
 }
 
 #[test]
-fn a_node_without_which_a_vote_is_nobodys_stays() {
+fn refuses_decommission_without_replacement_voter() {
     let mut bench = Bench::with_cell();
     let nobody = |node, group: &str| {
         Err(ControlRefusal::NoSuccessor {
@@ -390,7 +391,7 @@ fn a_node_without_which_a_vote_is_nobodys_stays() {
     assert_eq!(
         bench.ask(retire("r4", 4, None)),
         nobody(4, "control"),
-        "it follows node 2"
+        "it replaces node 2"
     );
     assert_eq!(
         Bench::founded().ask(retire("r1", 1, None)),
@@ -399,7 +400,7 @@ fn a_node_without_which_a_vote_is_nobodys_stays() {
 }
 
 #[test]
-fn a_successor_that_was_named_takes_the_vote_if_it_has_none() {
+fn named_successor_takes_vote_unless_already_a_voter() {
     let mut bench = Bench::with_cell();
     for (id, name) in [("j4", "sha-n2"), ("j5", "sha-n3"), ("j6", "fra-n2")] {
         let site = &name[..3];
@@ -418,11 +419,11 @@ fn a_successor_that_was_named_takes_the_vote_if_it_has_none() {
     assert_eq!(bench.apply(asked), (Ok(ControlDone::Nothing), Vec::new()));
     assert_eq!(wanted(&bench), [1, 3, 5]);
     let control = control_voters(bench.control.parts()).into_values();
-    assert!(control.eq([1, 3, 5].map(NodeId)), "nor does 4 have it");
+    assert!(control.eq([1, 3, 5].map(NodeId)), "the control vote also goes to node 5, not node 4");
 }
 
 #[test]
-fn the_last_node_stays() {
+fn last_node_cannot_be_removed() {
     assert_eq!(
         Bench::founded().ask(remove("r1", 1)),
         Err(ControlRefusal::LastNode { node: NodeId(1) })
@@ -430,7 +431,7 @@ fn the_last_node_stays() {
 }
 
 #[test]
-fn every_bucket_of_every_site_belongs_to_the_first_cell_also_of_a_later_site() {
+fn first_cell_owns_all_buckets_including_later_sites() {
     let mut bench = Bench::with_cell();
     bench.ask(join("j9", "lhr-n1", "lhr")).expect("joins");
     for name in ["fra", "sha", "iad", "lhr"] {
@@ -452,16 +453,16 @@ fn every_bucket_of_every_site_belongs_to_the_first_cell_also_of_a_later_site() {
 }
 
 #[test]
-fn a_second_cell_has_the_region_of_its_home_where_nobody_is_served_yet_and_else_no_bucket() {
+fn second_cell_gets_its_home_region_only_before_any_cell_runs() {
     for runs in [false, true] {
         let mut bench = Bench::with_cell();
         if runs {
             bench
                 .ask(ControlCommand::CellRunning { cell: FIRST_CELL })
-                .expect("it runs");
+                .expect("the cell starts");
         }
         let members = cell_members(bench.control.parts());
-        let home = members.keys().next().cloned().expect("a member");
+        let home = members.keys().next().cloned().expect("the cell has a member");
         assert_eq!(
             bench.ask(create_cell("k2", "second", members)),
             Ok(ControlDone::CellCreated { cell: CellId(2) })
@@ -477,7 +478,7 @@ fn a_second_cell_has_the_region_of_its_home_where_nobody_is_served_yet_and_else_
 }
 
 #[test]
-fn a_cell_with_impossible_members_is_refused() {
+fn refuses_cell_with_invalid_members() {
     let mut bench = Bench::with_three_sites();
     assert_eq!(
         bench.ask(create_cell("k1", "main", BTreeMap::new())),
@@ -495,7 +496,7 @@ fn a_cell_with_impossible_members_is_refused() {
 }
 
 #[test]
-fn a_cell_is_marked_running_once() {
+fn marking_cell_running_is_idempotent() {
     let mut bench = Bench::with_cell();
     assert!(!bench.control.parts().cells[&FIRST_CELL].running);
     let running = ControlCommand::CellRunning { cell: FIRST_CELL };
@@ -508,7 +509,7 @@ fn a_cell_is_marked_running_once() {
 }
 
 #[test]
-fn a_plan_needs_the_version_it_was_made_against() {
+fn config_apply_requires_expected_version() {
     let mut bench = Bench::founded();
     assert_eq!(bench.ask(apply_plan("p1", 0, "one")), in_force(1));
     let refusal = ControlRefusal::PlanVersionDiffers {
@@ -520,7 +521,7 @@ fn a_plan_needs_the_version_it_was_made_against() {
 }
 
 #[test]
-fn a_repeated_apply_gets_the_first_answer_and_another_plan_is_refused() {
+fn retried_apply_is_idempotent_and_different_payload_is_refused() {
     let mut bench = Bench::founded();
     bench.ask(apply_plan("p1", 0, "one")).expect("is applied");
     bench.ask(apply_plan("p2", 1, "two")).expect("is applied");
@@ -535,7 +536,7 @@ fn a_repeated_apply_gets_the_first_answer_and_another_plan_is_refused() {
 }
 
 #[test]
-fn the_plan_in_force_applied_again_makes_no_version() {
+fn reapplying_active_config_creates_no_version() {
     let mut bench = Bench::founded();
     bench.ask(apply_plan("p1", 0, "one")).expect("is applied");
     let unchanged = ControlDone::PlanApplied {
@@ -547,7 +548,7 @@ fn the_plan_in_force_applied_again_makes_no_version() {
 }
 
 #[test]
-fn the_last_sixteen_versions_are_kept_with_time_and_author() {
+fn last_sixteen_versions_are_retained_with_time_and_author() {
     let mut bench = Bench::founded();
     for version in 0..20 {
         bench.now += 1_000;
@@ -573,7 +574,7 @@ fn the_last_sixteen_versions_are_kept_with_time_and_author() {
 }
 
 #[test]
-fn control_time_never_runs_back() {
+fn control_time_is_monotonic() {
     let mut bench = Bench::founded();
     bench.now = 5_000;
     bench.ask(join("j2", "b", "fra")).expect("joins");
@@ -583,7 +584,7 @@ fn control_time_never_runs_back() {
 }
 
 #[test]
-fn each_site_votes_once_in_the_control_group_and_four_sites_give_three_voters() {
+fn control_group_has_one_voter_per_site_and_three_for_four_sites() {
     let mut bench = Bench::with_three_sites();
     bench.ask(join("j4", "fra-n2", "fra")).expect("joins");
     let voters = |bench: &Bench| {

@@ -1,12 +1,12 @@
-//! Did you mean: the known word that is nearest to an unknown one.
-//! Promise: the same words give the same answer; a word that is far from all gives none.
-//! Not here: what the words are for.
+//! "Did you mean" suggestions: finds the known name that is closest to an unknown one.
+//!
+//! The result is deterministic. There is no suggestion if no candidate is similar enough.
 
-/// Longest word in characters that is compared; the cost of a comparison is its square.
+/// Maximum length of a word to compare, in characters. A comparison takes quadratic time.
 const WORD_CHARS_MAX: usize = 128;
 
-/// The candidate with the fewest edits to `word`, the first of equals; at most a third of the
-/// word's characters, and at least one, may differ.
+/// Returns the candidate with the smallest edit distance to `word`, or the first of several ties.
+/// The distance may be at most a third of the word's length, but one edit is always allowed.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let length = word.chars().count();
     if length > WORD_CHARS_MAX {
@@ -23,7 +23,8 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     best.map(|(_, candidate)| candidate)
 }
 
-/// The fewest insertions, deletions, replacements and swaps of neighbours, case set aside.
+/// Returns the case-insensitive edit distance, counting insertions, deletions, substitutions and
+/// swaps of adjacent characters.
 fn edits_between(left: &str, right: &str) -> usize {
     let left: Vec<char> = left.chars().flat_map(char::to_lowercase).collect();
     let right: Vec<char> = right
@@ -56,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_of_the_finger_finds_its_word_and_another_word_finds_none() {
+    fn suggests_for_typos_but_not_for_unrelated_words() {
         let known = ["orders", "returns", "travel-zh"];
         assert_eq!(nearest("ordres", known), Some("orders"));
         assert_eq!(nearest("Returns", known), Some("returns"));

@@ -1,25 +1,29 @@
-//! Since when the control group has each command, and which node must be upgraded before it is used.
-//! Promise: nothing is proposed that a node which stays could not read; a dead one keeps nobody from taking it out.
-//! Not here: the versions and how they are counted (`cell::version`), the stored form (`wire`).
+//! Version gating for control commands during rolling upgrades.
 //!
-//! A cell's log is read by its voters, this one by every node. So no version is brought into force here: the state itself
-//! says what the program of each node knows.
+//! Invariant: a command is proposed only if every active node can decode it. A dead node on an old
+//! version does not block its own decommissioning. The state machine versions are defined in the
+//! ACD's `version` module, and the serialized form is in the `codec` crate.
+//!
+//! Only a cell's voters read its log, but every node reads the control log. The control group
+//! therefore has no active version of its own: the state records the version that each node
+//! supports.
 
 use super::command::ControlCommand;
 use super::state::ControlParts;
 use crate::cell::version::{FIRST_VERSION, MOVES_SINCE, RETURNS_SINCE};
 use crate::ids::{MachineVersion, NodeId, NodeName};
 
-/// A node lacks a command, which is not to be proposed before the node is upgraded: its replica would stop there.
+/// A node does not support a command. The command must not be proposed until the node is upgraded,
+/// because the node's replica would halt at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {node} must be upgraded first: its program does not know this command")]
+#[error("node {node} must be upgraded first: its software version does not support this command")]
 pub struct Outdated {
-    /// The node's name.
+    /// The name of the node that needs an upgrade.
     pub node: NodeName,
 }
 
 impl ControlCommand {
-    /// The version that a program must know to read it.
+    /// Returns the minimum state machine version that can decode this command.
     pub fn since(&self) -> MachineVersion {
         match self {
             Self::Found(_)
@@ -46,7 +50,8 @@ impl ControlCommand {
         }
     }
 
-    /// Whether it has the node go for good: a dead one cannot be upgraded first.
+    /// Returns true if this command decommissions `node`. Such a node is exempt from the check,
+    /// because a dead node cannot be upgraded.
     fn takes_out(&self, node: NodeId) -> bool {
         match self {
             Self::RetireNode(asked) => asked.node == node,
@@ -57,10 +62,10 @@ impl ControlCommand {
 }
 
 impl ControlParts {
-    /// Whether every node that stays could read a command.
+    /// Checks that every active node can decode `command`.
     ///
     /// # Errors
-    /// Names the first one that could not.
+    /// Returns the first node that cannot.
     pub fn check_version(&self, command: &ControlCommand) -> Result<(), Outdated> {
         let needs = command.since();
         let mut nodes = self.living_nodes();

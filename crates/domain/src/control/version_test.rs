@@ -1,4 +1,4 @@
-//! Claims about commands that the programs of some nodes lack.
+//! Tests for commands that some nodes do not support yet.
 
 use super::ControlCommand;
 use super::command::{FIRST_CELL, ReplaceSite};
@@ -13,7 +13,7 @@ const IAD: NodeId = NodeId(3);
 /// The last version without `ReplaceSite`.
 const OLDER: MachineVersion = MachineVersion(RETURNS_SINCE.0 - 1);
 
-/// Three nodes, of which one runs an older program.
+/// Returns a state with three nodes, of which node `id` runs an older version.
 fn with_older(id: NodeId, known: MachineVersion) -> ControlParts {
     let mut parts = Bench::with_three_sites().control.parts().clone();
     for (node, found) in &mut parts.nodes {
@@ -22,7 +22,7 @@ fn with_older(id: NodeId, known: MachineVersion) -> ControlParts {
     parts
 }
 
-/// Frankfurt is gone for good.
+/// Returns a command that permanently replaces site `fra`.
 fn replace() -> ControlCommand {
     ControlCommand::ReplaceSite(ReplaceSite {
         request_id: request("r1"),
@@ -39,7 +39,7 @@ fn outdated(name: &str) -> Result<(), Outdated> {
 }
 
 #[test]
-fn a_command_waits_for_the_upgrade_of_the_last_node_that_lacks_it() {
+fn command_is_blocked_until_all_nodes_support_it() {
     let parts = with_older(IAD, OLDER);
     assert_eq!(parts.check_version(&replace()), outdated("iad-n1"));
     let upgraded = with_older(IAD, RETURNS_SINCE);
@@ -47,14 +47,14 @@ fn a_command_waits_for_the_upgrade_of_the_last_node_that_lacks_it() {
 }
 
 #[test]
-fn what_was_there_at_first_waits_for_nobody() {
+fn first_version_commands_are_never_blocked() {
     let running = ControlCommand::CellRunning { cell: FIRST_CELL };
     let parts = with_older(IAD, FIRST_VERSION);
     assert_eq!(parts.check_version(&running), Ok(()));
 }
 
 #[test]
-fn a_dead_node_with_an_older_program_can_be_taken_out_and_then_keeps_nobody_waiting() {
+fn outdated_node_can_be_decommissioned_and_then_blocks_nothing() {
     let mut parts = with_older(FRA, OLDER);
     assert_eq!(parts.check_version(&replace()), Ok(()));
     let other = ControlCommand::DeclareNode {
@@ -67,6 +67,6 @@ fn a_dead_node_with_an_older_program_can_be_taken_out_and_then_keeps_nobody_wait
         by: staff(),
         successor: None,
     };
-    parts.nodes.get_mut(&FRA).expect("it is there").leaving = Some(leaving);
+    parts.nodes.get_mut(&FRA).expect("the node exists").leaving = Some(leaving);
     assert_eq!(parts.check_version(&other), Ok(()));
 }

@@ -1,4 +1,4 @@
-//! Claims about conditions: what they mean, and what a person is told about a wrong one.
+//! Tests for the evaluation of conditions and for their error messages.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ impl Attribute for Of {
     }
 }
 
-/// Knows travel at 3, is of tier 2 in Frankfurt, and trained in refunds.
+/// A tier 2 agent in Frankfurt with the travel skill at level 3 and the tag `refunds`.
 struct Ana;
 
 impl Subject<Of> for Ana {
@@ -54,7 +54,7 @@ fn holds(source: &str) -> bool {
 }
 
 #[test]
-fn comparisons_sets_and_lists_mean_what_they_say() {
+fn evaluates_comparisons_sets_and_lists() {
     for source in [
         "skill.travel >= 3",
         "skill.travel == 3",
@@ -74,7 +74,7 @@ fn comparisons_sets_and_lists_mean_what_they_say() {
 }
 
 #[test]
-fn not_binds_before_and_and_and_before_or() {
+fn precedence_is_not_then_and_then_or() {
     assert!(holds("tier == 2 or tier == 3 and site == \"sha\""));
     assert!(!holds("(tier == 2 or tier == 3) and site == \"sha\""));
     assert!(holds("not tier == 3 and site == \"fra\""));
@@ -82,53 +82,53 @@ fn not_binds_before_and_and_and_before_or() {
 }
 
 #[test]
-fn a_wrong_condition_is_answered_with_the_place_and_what_would_be_right() {
+fn errors_report_location_and_expectation() {
     for (source, part, problem) in [
         (
             "tier == \"2\"",
             "\"2\"",
-            "a number must stand here, without quotes",
+            "expected a number without quotes",
         ),
-        ("site == 2", "2", "a text must stand here, in quotes"),
+        ("site == 2", "2", "expected a quoted string"),
         (
             "site == fra",
             "fra",
-            "there is no attribute \"fra\"; there are skill.NAME, tier, site, tags",
+            "unknown attribute \"fra\"; the attributes are skill.NAME, tier, site, tags",
         ),
         (
             "tags == \"refunds\"",
             "\"refunds\"",
-            "a set is asked with has: tags has \"refunds\"",
+            "use \"has\" to test a set: tags has \"refunds\"",
         ),
         ("skill >= 2", "skill", "\"skill\" needs a name after a dot"),
         (
             "tier >=",
             "",
-            "the condition ends where an attribute or a value should follow",
+            "expected an attribute or a value, but the condition ends here",
         ),
         (
             "tier == 2 site == \"fra\"",
             "site",
-            "\"and\", \"or\" or the end should stand here",
+            "expected \"and\", \"or\" or the end of the condition",
         ),
         (
             "(tier == 2",
             "",
-            "the condition ends where \")\" should follow",
+            "expected \")\", but the condition ends here",
         ),
-        ("site == \"fra", "\"fra", "the text has no closing \""),
-        ("tier & 2", "&", "\"&\" means nothing here"),
+        ("site == \"fra", "\"fra", "the string has no closing \""),
+        ("tier & 2", "&", "unexpected character \"&\""),
         (
             "",
             "",
-            "the condition ends where an attribute or a value should follow",
+            "expected an attribute or a value, but the condition ends here",
         ),
     ] {
         let error = Expression::<Of>::compile(source).expect_err(source);
         let found = (&source[error.at.clone()], error.problem.as_str());
         assert_eq!(found, (part, problem), "{source}");
     }
-    let error = Expression::<Of>::compile("teir == 2").expect_err("no such name");
+    let error = Expression::<Of>::compile("teir == 2").expect_err("the name is unknown");
     assert_eq!(error.suggestion.as_deref(), Some("tier"));
 }
 
@@ -143,7 +143,7 @@ fn length_and_depth_are_bounded() {
 
 proptest! {
     #[test]
-    fn no_text_breaks_it(source in "(tier|skill\\.|site|tags|and|or|not|in|has|[\\[\\]()<>=!.,'\" 0-9]|\\PC){0,40}") {
+    fn arbitrary_input_never_panics(source in "(tier|skill\\.|site|tags|and|or|not|in|has|[\\[\\]()<>=!.,'\" 0-9]|\\PC){0,40}") {
         match Expression::<Of>::compile(&source) {
             Ok(condition) => {
                 condition.holds(&Ana);

@@ -1,6 +1,7 @@
-//! From the text of a condition to its tree, by recursive descent.
-//! Promise: ends for every text; the first thing that is wrong is named with its place.
-//! Not here: words and signs (`tokens`).
+//! A recursive descent parser for conditions.
+//!
+//! It terminates on every input and reports the first error with its location. The tokenizer is in
+//! `tokens`.
 
 use std::ops::Range;
 
@@ -14,7 +15,7 @@ type Parsed<T> = Result<T, ExpressionError>;
 
 pub(super) fn parse<A: Attribute>(source: &str) -> Parsed<(Node<A>, Vec<Mention<A>>)> {
     if source.len() > SOURCE_BYTES_MAX {
-        let problem = format!("a condition has {SOURCE_BYTES_MAX} bytes at most");
+        let problem = format!("a condition can be at most {SOURCE_BYTES_MAX} bytes long");
         return Err(wrong(SOURCE_BYTES_MAX..source.len(), problem));
     }
     let mut parser = Parser {
@@ -27,7 +28,7 @@ pub(super) fn parse<A: Attribute>(source: &str) -> Parsed<(Node<A>, Vec<Mention<
     let root = parser.any()?;
     match parser.peek() {
         None => Ok((root, parser.mentions)),
-        Some(_) => Err(parser.unexpected("\"and\", \"or\" or the end")),
+        Some(_) => Err(parser.unexpected("\"and\", \"or\" or the end of the condition")),
     }
 }
 
@@ -39,7 +40,7 @@ struct Parser<A> {
     mentions: Vec<Mention<A>>,
 }
 
-/// One side of a comparison.
+/// An operand of a comparison.
 enum Side<A> {
     Attribute(A, Kind, Range<usize>),
     Number(u64, Range<usize>),
@@ -52,7 +53,7 @@ enum List {
     Texts(Vec<(Box<str>, Range<usize>)>),
 }
 
-/// What stands between the sides.
+/// The operator of a comparison.
 enum Between {
     Relation(Relation),
     In,
@@ -64,7 +65,7 @@ impl<A: Attribute> Parser<A> {
         self.tokens.get(self.next).map(|(token, _)| token)
     }
 
-    /// Where the next token stands; behind the last one the end.
+    /// Returns the byte range of the next token, or an empty range at the end of the source.
     fn place(&self) -> Range<usize> {
         let next = self.tokens.get(self.next);
         next.map_or(self.end..self.end, |(_, at)| at.clone())
@@ -84,8 +85,8 @@ impl<A: Attribute> Parser<A> {
 
     fn unexpected(&self, wanted: &str) -> ExpressionError {
         let problem = match self.peek() {
-            None => format!("the condition ends where {wanted} should follow"),
-            Some(_) => format!("{wanted} should stand here"),
+            None => format!("expected {wanted}, but the condition ends here"),
+            Some(_) => format!("expected {wanted}"),
         };
         wrong(self.place(), problem)
     }
@@ -123,7 +124,7 @@ impl<A: Attribute> Parser<A> {
         }
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            let problem = format!("conditions are nested {DEPTH_MAX} deep at most");
+            let problem = format!("conditions can be nested at most {DEPTH_MAX} levels deep");
             return Err(wrong(at, problem));
         }
         let found = if is_not {
@@ -157,17 +158,17 @@ impl<A: Attribute> Parser<A> {
             (Side::Attribute(set, kind, _), Between::Has, Side::Text(text, place))
             | (Side::Text(text, place), Between::In, Side::Attribute(set, kind, _)) => {
                 if kind != Kind::Texts {
-                    return Err(wrong(at, "only a set has members; compare with =="));
+                    return Err(wrong(at, "this attribute is not a set; compare it with =="));
                 }
                 self.mention(&set, &text, place);
                 Node::Has(set, text)
             }
             (_, Between::Has, _) => {
-                let problem = "\"has\" stands between a set and a text: tags has \"refunds\"";
+                let problem = "\"has\" needs a set on the left and a string on the right: tags has \"refunds\"";
                 return Err(wrong(at, problem));
             }
             (_, Between::In, _) => {
-                let problem = "\"in\" stands between a name and a list, or a text and a set: site in [\"fra\", \"iad\"]";
+                let problem = "\"in\" needs an attribute and a list, or a string and a set: site in [\"fra\", \"iad\"]";
                 return Err(wrong(at, problem));
             }
             _ => {
@@ -188,7 +189,7 @@ impl<A: Attribute> Parser<A> {
         Ok(found)
     }
 
-    /// An attribute compared with one value.
+    /// Type-checks and builds the comparison of an attribute with a single value.
     fn compared(
         &mut self,
         attribute: A,
@@ -205,19 +206,19 @@ impl<A: Attribute> Parser<A> {
                 match relation {
                     Relation::Equal => Ok(Node::Text(attribute, text)),
                     Relation::Unequal => Ok(Node::Not(Box::new(Node::Text(attribute, text)))),
-                    _ => Err(wrong(at, "texts are compared with == and != alone")),
+                    _ => Err(wrong(at, "strings can only be compared with == and !=")),
                 }
             }
             (Kind::Texts, Side::Text(_, at)) => {
-                Err(wrong(at, "a set is asked with has: tags has \"refunds\""))
+                Err(wrong(at, "use \"has\" to test a set: tags has \"refunds\""))
             }
             (Kind::Number, Side::Text(_, at)) => {
-                Err(wrong(at, "a number must stand here, without quotes"))
+                Err(wrong(at, "expected a number without quotes"))
             }
-            (_, Side::Number(_, at)) => Err(wrong(at, "a text must stand here, in quotes")),
-            (_, Side::List(_, at)) => Err(wrong(at, "a list is asked with in: site in [\"fra\"]")),
+            (_, Side::Number(_, at)) => Err(wrong(at, "expected a quoted string")),
+            (_, Side::List(_, at)) => Err(wrong(at, "use \"in\" to test a list: site in [\"fra\"]")),
             (_, Side::Attribute(_, _, at)) => {
-                let problem = "an attribute is compared with a value; a text stands in quotes";
+                let problem = "an attribute must be compared with a value; put strings in quotes";
                 Err(wrong(at, problem))
             }
         }
@@ -239,9 +240,9 @@ impl<A: Attribute> Parser<A> {
                 let texts = texts.into_iter().map(|(text, _)| text);
                 Ok(Node::TextIn(attribute, texts.collect()))
             }
-            (Kind::Texts, _) => Err(wrong(at, "a set is asked with has: tags has \"refunds\"")),
-            (Kind::Number, _) => Err(wrong(at, "the list must hold numbers, without quotes")),
-            (Kind::Text, _) => Err(wrong(at, "the list must hold texts, in quotes")),
+            (Kind::Texts, _) => Err(wrong(at, "use \"has\" to test a set: tags has \"refunds\"")),
+            (Kind::Number, _) => Err(wrong(at, "the list must contain numbers without quotes")),
+            (Kind::Text, _) => Err(wrong(at, "the list must contain quoted strings")),
         }
     }
 
@@ -297,9 +298,9 @@ impl<A: Attribute> Parser<A> {
         let takes_member = A::NAMES.contains(&format!("{name}.").as_str());
         let problem = match (known.clone().any(|known| known == name), takes_member) {
             (true, true) => format!("\"{name}\" needs a name after a dot"),
-            (true, false) => format!("\"{name}\" has no parts"),
+            (true, false) => format!("\"{name}\" cannot be followed by a dot and a name"),
             (false, _) => format!(
-                "there is no attribute \"{name}\"; there are {}",
+                "unknown attribute \"{name}\"; the attributes are {}",
                 A::NAMES.join(", ").replace(".,", ".NAME,")
             ),
         };
@@ -318,7 +319,7 @@ impl<A: Attribute> Parser<A> {
             match self.peek().cloned() {
                 Some(Token::Number(number)) if texts.is_empty() => numbers.push(number),
                 Some(Token::Text(text)) if numbers.is_empty() => texts.push((text, at)),
-                _ => return Err(self.unexpected("a value of the same kind")),
+                _ => return Err(self.unexpected("a value of the same type")),
             }
             self.next += 1;
             if self.take(&Token::Comma) {

@@ -1,6 +1,6 @@
-//! The words and signs of a condition.
-//! Promise: every byte of the source belongs to a token, to white space or to an error.
-//! Not here: what they mean together (`parse`).
+//! The tokenizer for conditions.
+//!
+//! Every byte of the source is part of a token, whitespace or an error. The grammar is in `parse`.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ pub(super) enum Token {
     CloseList,
 }
 
-/// A token with its place.
+/// A token with its byte range in the source.
 pub(super) type Placed = (Token, Range<usize>);
 
 pub(super) fn wrong(at: Range<usize>, problem: impl Into<String>) -> ExpressionError {
@@ -50,7 +50,7 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Placed>, ExpressionError> {
             _ => sign(rest).ok_or_else(|| {
                 wrong(
                     at..at + first.len_utf8(),
-                    format!("\"{first}\" means nothing here"),
+                    format!("unexpected character \"{first}\""),
                 )
             })?,
         };
@@ -69,13 +69,14 @@ fn run(rest: &str, belongs: impl Fn(char) -> bool) -> &str {
     &rest[..end]
 }
 
-/// A text ends with the quote that began it; there are no escapes, since there are two quotes.
+/// Reads a string literal, which ends at the same kind of quote that opened it. There are no
+/// escapes, because either kind of quote can enclose the other.
 fn quoted(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
     let quote = &rest[..1];
     let end = rest[1..].find(quote).ok_or_else(|| {
         wrong(
             at..at + rest.len(),
-            format!("the text has no closing {quote}"),
+            format!("the string has no closing {quote}"),
         )
     })?;
     Ok((Token::Text(rest[1..=end].into()), end + 2))
@@ -85,7 +86,7 @@ fn number(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
     let digits = run(rest, is_letter);
     let value = digits.parse().map_err(|_| {
         let problem = format!(
-            "\"{digits}\" is no whole number; a name that begins with a digit stands in quotes"
+            "\"{digits}\" is not an integer; put a name that starts with a digit in quotes"
         );
         wrong(at..at + digits.len(), problem)
     })?;
@@ -100,7 +101,7 @@ fn sign(rest: &str) -> Option<(Token, usize)> {
         (">=", Token::Relation(Relation::GreaterOrEqual)),
         ("<", Token::Relation(Relation::Less)),
         (">", Token::Relation(Relation::Greater)),
-        // One sign is what people write first, and nothing else could be meant.
+        // Accept a single `=`, which users often type and which is unambiguous.
         ("=", Token::Relation(Relation::Equal)),
         (".", Token::Dot),
         (",", Token::Comma),

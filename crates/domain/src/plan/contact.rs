@@ -1,26 +1,30 @@
-//! What a condition of the intake table may ask of a conversation that begins.
-//! Promise: all of it stands in the opening or in the plan, so that every replica finds the same row.
-//! Not here: what queues ask of agents (`requirement`), what the first message says (`customer`).
+//! The attributes of a new conversation that an intake rule's condition can test.
+//!
+//! Every attribute comes from the opening command or the routing configuration, so all replicas
+//! select the same rule. `requirement` defines the attributes of agents, and `customer` defines the
+//! criteria for the first message.
 
 use crate::expression::{Attribute, Kind};
 use crate::ids::AttributeId;
 
-/// An attribute of a conversation.
+/// An attribute of a conversation that a condition can test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ContactAttribute {
-    /// `language`: of those that the plan names the nearest to the customer's, as `en` is to `en-US`; empty for any other.
+    /// `language`: the configured language that best matches the customer's, such as `en` for
+    /// `en-US`. Empty if none matches.
     Language,
-    /// `channel`.
+    /// `channel`: the conversation's channel type.
     Channel,
-    /// `region`: the site of the account.
+    /// `region`: the site of the channel account.
     Region,
-    /// `site`: the one that took the call.
+    /// `site`: the site that received the request.
     Site,
-    /// `topics`, as the client names them.
+    /// `topics`: the topics that the client supplied.
     Topics,
-    /// `customer.level`: what is known of the customer. A set, since tags come several at a time.
+    /// `customer.level`: the values of a customer attribute. It is a set because an attribute, such
+    /// as a tag, can have several values.
     Customer(AttributeId),
-    /// `number.orders`: the largest, where that is a number; 0 for one that nobody said.
+    /// `number.orders`: the largest value of a numeric customer attribute, or 0 if it is not set.
     Number(AttributeId),
 }
 

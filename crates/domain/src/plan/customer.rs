@@ -1,6 +1,8 @@
-//! What may be known of customers, and what a row of the intake table asks of them and of their first message.
-//! Promise: a value is judged alike when a plan is checked, when a conversation begins and when a row asks for it.
-//! Not here: which row wins (`cell`), reading messages (`triage`).
+//! Customer attributes, and an intake rule's criteria for the customer and the first message.
+//!
+//! Values are interpreted the same way when a configuration is validated, when a conversation opens
+//! and when a rule is matched. The `acd` crate selects the matching rule, and the `classifier`
+//! crate analyzes messages.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -9,64 +11,66 @@ use super::{ContactAttribute, FloorPlan};
 use crate::expression::Expression;
 use crate::ids::{AttributeId, IntentId};
 
-/// Attributes of one conversation: a customer's card has a handful, and each may come several times, as tags do.
+/// Maximum number of attribute values per conversation. A customer record has only a few
+/// attributes, but each can have several values, as tags do.
 pub const ATTRIBUTES_MAX: usize = 16;
-/// Attributes that the cluster knows itself: the site of the account, and the one that took the call.
+/// The built-in attributes: the channel account's site (`region`) and the site that received the
+/// request (`site`).
 pub const OWN_ATTRIBUTES: [&str; 2] = ["region", "site"];
 /// The values of [`AttributeType::Flag`].
 pub(crate) const FLAGS: [&str; 2] = ["true", "false"];
 
-/// Which values an attribute of customers may have.
+/// The allowed values of a customer attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttributePlan {
-    /// One of these, in the order of the file.
+    /// One of these values, listed in the order of the configuration file.
     Listed(Vec<String>),
-    /// Everything of a type.
+    /// Any value of a type.
     Any(AttributeType),
 }
 
-/// A type of values that nobody lists.
+/// The type of a customer attribute whose values are not listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttributeType {
-    /// A whole number, of which rows of the intake table may ask for a span.
+    /// An integer. Intake rules can match it against a range.
     Number,
     /// `true` or `false`.
     Flag,
-    /// Any text, as a contract's number.
+    /// Any string, such as a contract number.
     Text,
 }
 
-/// What is known of a customer: an attribute that the floor plan declares, with its value.
+/// The value of a customer attribute that the routing configuration declares.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CustomerAttribute {
-    /// Which.
+    /// The name of the attribute.
     pub name: AttributeId,
-    /// What it is.
+    /// The value of the attribute.
     pub value: Box<str>,
 }
 
-/// Why an attribute of a customer is not taken.
+/// The reason why a customer attribute was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeFault {
-    /// The floor plan does not have it.
-    #[error("is not declared in the floor plan")]
+    /// The routing configuration does not declare the attribute.
+    #[error("is not declared in the routing configuration")]
     Undeclared,
-    /// The value is none of those that the floor plan lists.
-    #[error("has a value that the floor plan does not list")]
+    /// The value is not one of those that the routing configuration lists.
+    #[error("has a value that the routing configuration does not list")]
     Unlisted,
-    /// The value is no number.
-    #[error("takes a whole number")]
+    /// The value is not an integer.
+    #[error("must be an integer")]
     NoNumber,
-    /// The value is no flag.
-    #[error("takes true or false")]
+    /// The value is not `true` or `false`.
+    #[error("must be true or false")]
     NoFlag,
 }
 
 impl FloorPlan {
-    /// Judges what a client says of a customer.
+    /// Validates a customer attribute that a client supplied.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns an error if the attribute is not declared or its value is not allowed.
     pub fn check_attribute(&self, said: &CustomerAttribute) -> Result<(), AttributeFault> {
         let value = &*said.value;
         let fault = match self.attributes.get(&said.name) {
@@ -88,7 +92,8 @@ impl FloorPlan {
 }
 
 impl AttributePlan {
-    /// Whether a customer's value is the one that a row of the intake table asks for, or a number within its span.
+    /// Returns true if a customer's `value` equals an intake rule's `expected` value or, for
+    /// numbers, is within that range.
     pub fn fits(&self, value: &str, asked: &str) -> bool {
         match self {
             Self::Any(AttributeType::Number) => {
@@ -102,39 +107,41 @@ impl AttributePlan {
     }
 }
 
-/// What the first message of a conversation must say for a row of the intake table, and what must be known of the customer.
+/// An intake rule's criteria for the first message and the customer. All of them must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WordRule {
-    /// One of these stands in it; `refund*` is the beginning of a word. None fits every message.
+    /// The message must contain one of these keywords. `refund*` matches a word prefix. An empty
+    /// list matches every message.
     pub keywords: Vec<String>,
-    /// This regular expression matches in it.
+    /// A regular expression that must match somewhere in the message.
     pub pattern: Option<String>,
-    /// It means one of these; none fits every message.
+    /// The message must be classified as one of these intents. An empty list matches every message.
     pub intents: Vec<IntentId>,
-    /// How sure that must be, in thousandths.
+    /// The minimum confidence of the intent classification, in thousandths.
     pub sure_permille: u16,
-    /// Each of these is known of the customer, with one of its values.
+    /// The customer must have each of these attributes, with one of the listed values.
     pub attributes: BTreeMap<String, Vec<String>>,
-    /// This holds for the conversation.
+    /// A condition that the conversation must satisfy.
     pub condition: Option<Expression<ContactAttribute>>,
-    /// The customer has been here before.
+    /// Requires the customer to have had recent conversations.
     pub recent: Option<Recent>,
 }
 
-/// Earlier conversations that a row of the intake table asks for.
+/// An intake rule's criteria for the customer's previous conversations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recent {
-    /// So many at least, at most 8.
+    /// The minimum number of previous conversations. At most 8.
     pub count_min: u32,
-    /// Ended no longer ago than this, in milliseconds.
+    /// Only conversations that ended within this many milliseconds count.
     pub within_ms: u64,
-    /// With this topic, or any.
+    /// If set, only conversations with this topic count.
     pub topic: Option<String>,
 }
 
 impl WordRule {
-    /// Whether it takes the cell's leader to say if it fits, who reads the message and looks for earlier conversations.
-    /// Attributes stand in the entry, so that every replica sees for itself.
+    /// Returns true if only the cell's leader can evaluate these criteria, because they require
+    /// classifying the message or looking up previous conversations. Attributes are part of the log
+    /// entry, so every replica can evaluate them.
     pub fn needs_reader(&self) -> bool {
         !self.keywords.is_empty()
             || self.pattern.is_some()
@@ -161,7 +168,8 @@ fn number(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// The numbers that a row asks for: `7`, or a span with both ends in it, `1..9`, `10..` and `..9`.
+/// Parses a number or an inclusive range, such as `7`, `1..9`, `10..` or `..9`. Returns `None` if
+/// it is invalid or empty.
 pub(crate) fn numbers(asked: &str) -> Option<RangeInclusive<i64>> {
     let Some((from, to)) = asked.split_once("..") else {
         return number(asked).map(|one| one..=one);
@@ -180,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_asked_for_by_itself_or_by_a_span_with_both_ends() {
+    fn number_attribute_matches_value_or_inclusive_range() {
         let orders = AttributePlan::Any(AttributeType::Number);
         for (asked, fitting) in [
             ("7", vec!["7", "07"]),

@@ -1,6 +1,8 @@
-//! What an agent must have for a queue's work, and how that is relaxed while a conversation waits.
-//! Promise: whether an agent meets a requirement follows from the profile alone.
-//! Not here: whether the agent is there and has room (`cell`).
+//! The requirements that a queue has for agents, and the overflow steps that relax them while a
+//! conversation waits.
+//!
+//! Whether an agent meets a requirement depends only on the agent's profile. The `acd` crate tracks
+//! availability and capacity.
 
 use std::collections::BTreeSet;
 
@@ -8,67 +10,67 @@ use super::{AgentPlan, Level, QueuePlan, Strategy};
 use crate::expression::{Attribute, Expression, Kind, Subject};
 use crate::ids::{LanguageId, SiteId, SkillId};
 
-/// The highest level of a skill or a language.
+/// The highest skill or language level.
 pub const LEVEL_MAX: Level = Level(5);
 
-/// The last tier: agents of tier 1 are asked first where a queue goes by tiers.
+/// The highest tier number. Queues that route by tier try tier 1 first.
 pub const TIER_MAX: u8 = 3;
 
-/// To which part of the workforce an agent belongs.
+/// The part of the workforce that an agent belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Pool {
-    /// Answers customers as a matter of course.
+    /// Agents whose regular job is to serve customers.
     #[default]
     Floor,
-    /// Comes in when the floor is short of people.
+    /// Agents who help out when the frontline is understaffed.
     Reserve,
-    /// Has other work, and can answer customers.
+    /// Employees who have other duties but can serve customers.
     BackOffice,
-    /// Works for another company.
+    /// Agents who work for an outsourcing company.
     Outsourcer,
 }
 
 impl Pool {
-    /// Every pool with its word in `floor.toml`.
+    /// Every pool with its name in `routing.toml`.
     pub const WORDS: [(&'static str, Self); 4] = [
-        ("floor", Self::Floor),
+        ("frontline", Self::Floor),
         ("reserve", Self::Reserve),
         ("back-office", Self::BackOffice),
         ("outsourcer", Self::Outsourcer),
     ];
 
-    /// The pool of this word.
+    /// Returns the pool with this name, or `None` if the name is unknown.
     pub fn of_word(word: &str) -> Option<Self> {
         let found = Self::WORDS.iter().find(|(known, _)| *known == word);
         found.map(|(_, pool)| *pool)
     }
 
-    /// Its word.
+    /// Returns the pool's name in `routing.toml`.
     pub fn word(self) -> &'static str {
         let found = Self::WORDS.iter().find(|(_, pool)| *pool == self);
         found.map_or("", |(word, _)| word)
     }
 }
 
-/// One thing that an agent must have. All of a queue's requirements must be met.
+/// A requirement for agents. An agent must meet all of a queue's requirements.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Requirement {
-    /// A skill at this level or above.
+    /// The agent has the skill at this level or above.
     Skill(SkillId, Level),
-    /// A language at this level or above.
+    /// The agent speaks the language at this level or above.
     Language(LanguageId, Level),
-    /// Sits at one of these sites.
+    /// The agent works at one of these sites.
     Sites(BTreeSet<SiteId>),
-    /// Is of this tier or one before it.
+    /// The agent's tier number is at most this.
     Tier(u8),
-    /// Belongs to one of these pools.
+    /// The agent belongs to one of these pools.
     Pools(BTreeSet<Pool>),
-    /// Meets a condition. No step relaxes it.
+    /// The agent satisfies a condition. An overflow step cannot partially relax it.
     Condition(Expression<AgentAttribute>),
 }
 
 impl Requirement {
-    /// Whether an agent of this profile has it.
+    /// Returns true if the agent's profile meets this requirement.
     pub fn is_met_by(&self, agent: &AgentPlan) -> bool {
         match self {
             Self::Skill(skill, level) => agent.skills.get(skill).is_some_and(|have| have >= level),
@@ -83,7 +85,8 @@ impl Requirement {
         }
     }
 
-    /// Whether everybody who meets `other` meets this too, as far as it can be read from the two.
+    /// Returns true if every agent who meets `other` also meets this requirement, as far as a
+    /// syntactic comparison can show.
     pub fn is_implied_by(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Skill(skill, level), Self::Skill(of, has)) => skill == of && level <= has,
@@ -98,12 +101,13 @@ impl Requirement {
         }
     }
 
-    /// Whether both ask for more or less of the same thing.
+    /// Returns true if both requirements constrain the same property, such as the same skill.
     pub fn is_about_the_same(&self, other: &Self) -> bool {
         self.subject() == other.subject()
     }
 
-    /// What is required, without how much of it: a queue names each once.
+    /// Returns the property that is constrained, without its level. A queue constrains each
+    /// property at most once.
     pub(crate) fn subject(&self) -> (u8, &str) {
         match self {
             Self::Skill(skill, _) => (0, skill.as_str()),
@@ -116,22 +120,25 @@ impl Requirement {
     }
 }
 
-/// Whether everybody who meets `others` meets all of these too, as far as it can be read from them.
+/// Returns true if every agent who meets `others` also meets all of `requires`, as far as a
+/// syntactic comparison can show.
 pub fn are_implied(requires: &[Requirement], others: &[Requirement]) -> bool {
     let is_implied = |one: &Requirement| others.iter().any(|other| one.is_implied_by(other));
     requires.iter().all(is_implied)
 }
 
 impl QueuePlan {
-    /// The last step with which nobody may serve whom these requirements keep out; none, where the first ones let such in.
+    /// Returns the last overflow step at which every eligible agent still meets `requires`, or 0 if
+    /// there is no such step.
     pub fn step_within(&self, requires: &[Requirement]) -> usize {
         let mut steps = (0..=self.widen.len()).rev();
         let within = steps.find(|step| are_implied(requires, self.requires_at(*step)));
         within.unwrap_or(0)
     }
 
-    /// The skills and languages in which agents are compared, where the strategy does that: those that the queue requires at
-    /// first. A step that no longer asks for one does not make everybody equally good at it.
+    /// Returns the skills and languages by which the strategy ranks agents, if it ranks by level.
+    /// These are always the queue's initial requirements, because an overflow step that drops a
+    /// skill does not make all agents equally good at it.
     pub fn compares(&self) -> Vec<Requirement> {
         let by_level = match self.strategy {
             Strategy::BestSkill => true,
@@ -145,74 +152,79 @@ impl QueuePlan {
     }
 }
 
-/// A step that lets more agents serve what has waited for long.
+/// An overflow step, which makes more agents eligible for conversations that have waited for some
+/// time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Widening {
-    /// How long a conversation has waited in the queue when it begins, in milliseconds.
+    /// How long a conversation must have waited in the queue for this step to apply, in
+    /// milliseconds.
     pub after_ms: u64,
-    /// What lets it begin for all who wait at once, whatever the time that each has waited.
+    /// The conditions that apply this step early to all waiting conversations, regardless of how
+    /// long each has waited.
     pub early: Early,
-    /// What an agent must have from then on: everybody who could serve before still can.
+    /// The requirements from this step on. Every agent who was eligible before must remain
+    /// eligible.
     pub requires: Vec<Requirement>,
 }
 
-/// What lets a step begin for everybody who waits: any of these. Whom a step has let in stays in for those who waited then.
+/// Conditions that apply an overflow step to all waiting conversations. Any one of them is
+/// sufficient. Conversations that have overflowed stay at that step when the condition clears.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Early {
-    /// So many who wait.
+    /// Triggers on the number of waiting conversations.
     pub crowd: Option<Crowd>,
-    /// So long a wait.
+    /// Triggers on the estimated wait time (EWT).
     pub long_wait: Option<LongWait>,
-    /// Fewer than the queue aims at are likely to be answered in time of those who come now. It holds until as many would be
-    /// in half that time.
+    /// Triggers when the predicted service level for new conversations is below the queue's target.
+    /// Clears when the target would be met within half the threshold.
     pub below_target: bool,
-    /// The cell's own site is not well, or is being emptied.
+    /// Triggers when the cell's home site is unhealthy or is being drained.
     pub site_ails: bool,
 }
 
 impl Early {
-    /// Whether it matters how long the wait is.
+    /// Returns true if any trigger depends on the estimated wait time.
     pub fn goes_by_wait(&self) -> bool {
         self.long_wait.is_some() || self.below_target
     }
 }
 
-/// A wait so long that more agents serve the line.
+/// An overflow trigger on the estimated wait time (EWT), with hysteresis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LongWait {
-    /// Four in five of those who come now are likely to be served within so long or longer, in milliseconds.
+    /// Triggers when the 80th percentile EWT for a new conversation reaches this many milliseconds.
     pub from_ms: u64,
-    /// Until they are within so long, in milliseconds.
+    /// Clears when the 80th percentile EWT falls to this many milliseconds.
     pub until_ms: u64,
 }
 
-/// A line so long that more agents serve it.
+/// An overflow trigger on queue depth, with hysteresis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Crowd {
-    /// From so many on, in the queue at all sites together.
+    /// Triggers when this many conversations are waiting in the queue, across all sites.
     pub waiting: u32,
-    /// Until no more than so many wait.
+    /// Clears when at most this many conversations are waiting.
     pub until: u32,
 }
 
-/// What a condition may ask of an agent.
+/// An attribute of an agent that a condition can test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentAttribute {
-    /// `skill.travel`: the level, 0 for none.
+    /// `skill.travel`: the agent's level in the skill, or 0 without the skill.
     Skill(SkillId),
-    /// `language.de`: the level, 0 for none.
+    /// `language.de`: the agent's level in the language, or 0 without the language.
     Language(LanguageId),
-    /// `tier`: 1 to 3.
+    /// `tier`: the agent's tier, from 1 to 3.
     Tier,
-    /// `capacity`: units.
+    /// `capacity`: the agent's capacity, in units.
     Capacity,
-    /// `site`.
+    /// `site`: the site where the agent works.
     Site,
-    /// `team`.
+    /// `team`: the agent's team name.
     Team,
-    /// `pool`: `floor`, `reserve`, `back-office`, `outsourcer`.
+    /// `pool`: one of `frontline`, `reserve`, `back-office` or `outsourcer`.
     Pool,
-    /// `tags`: trainings and whatever else the plan marks agents with.
+    /// `tags`: the agent's labels in the routing configuration, such as completed trainings.
     Tags,
 }
 

@@ -1,6 +1,9 @@
-//! Residency: the sites at which alone what customers write may be kept and served.
-//! Promise: a bound is never read as none; whoever is asked about a site needs no plan for it.
-//! Not here: which cells keep it (`control::residency`), who serves it (`cell`).
+//! Data residency: the sites where customer data may be stored and customers may be served.
+//!
+//! A restriction is never mistaken for "unrestricted", even if an intersection leaves no site. The
+//! value is self-contained, so a site can be checked without the routing configuration. The
+//! topology's `residency` module restricts where cells have voters, and the `acd` crate restricts
+//! the agents.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,35 +12,35 @@ use std::sync::Arc;
 use super::FloorPlan;
 use crate::ids::{AccountId, SiteId};
 
-/// Where something may be: everywhere, or at some sites alone. Cheap to copy.
+/// A set of allowed sites, or no restriction. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Residency(Option<Arc<BTreeSet<SiteId>>>);
 
 impl Residency {
-    /// No bound.
+    /// No restriction: every site is allowed.
     pub const ANYWHERE: &'static Self = &Self(None);
 
-    /// At these sites alone; where none is named, everywhere.
+    /// Creates a restriction to `sites`. An empty set means no restriction.
     pub fn at(sites: BTreeSet<SiteId>) -> Self {
         Self((!sites.is_empty()).then(|| Arc::new(sites)))
     }
 
-    /// Whether it may be at a site.
+    /// Returns true if `site` is allowed.
     pub fn allows(&self, site: &SiteId) -> bool {
         self.0.as_ref().is_none_or(|sites| sites.contains(site))
     }
 
-    /// The sites, in order; none where it may be everywhere.
+    /// Returns the allowed sites in order, or nothing if there is no restriction.
     pub fn sites(&self) -> impl Iterator<Item = &SiteId> {
         self.0.iter().flat_map(|sites| sites.iter())
     }
 
-    /// Whether there is no bound.
+    /// Returns true if there is no restriction.
     pub fn is_anywhere(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Where both allow it, which may be nowhere.
+    /// Returns the sites that both residencies allow, which may be none.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         match (&self.0, &other.0) {
@@ -48,7 +51,8 @@ impl Residency {
     }
 }
 
-/// `fra, muc`; `anywhere` without a bound, `nowhere` where nothing is left.
+/// Formats as `fra, muc`, as `anywhere` if there is no restriction, or as `nowhere` if no site is
+/// allowed.
 impl fmt::Display for Residency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sites: Vec<&str> = self.sites().map(SiteId::as_str).collect();
@@ -61,7 +65,7 @@ impl fmt::Display for Residency {
 }
 
 impl FloorPlan {
-    /// Where what an account's customers write may be. An account that the plan lacks has no bound.
+    /// Returns the residency of a channel account. An unknown account has no restriction.
     pub fn residency_of(&self, account: &AccountId) -> &Residency {
         let account = self.accounts.get(account);
         account.map_or(Residency::ANYWHERE, |account| &account.residency)

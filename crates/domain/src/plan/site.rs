@@ -1,16 +1,18 @@
-//! A site, as the floor plan knows it.
-//! Promise: a plain value.
-//! Not here: its nodes (`control`), its agents (`AgentPlan`).
+//! A site's settings in the routing configuration.
+//!
+//! The topology tracks the site's nodes, and each `AgentProfile` names the agent's site.
 
-/// A site, as the plan knows it.
+/// A site's settings in the routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SitePlan {
-    /// The name that people read.
+    /// The site's display name.
     pub display_name: String,
-    /// IANA time zone.
+    /// The site's IANA time zone.
     pub time_zone: String,
-    /// Conversations that agents of the pool `outsourcer` who sit here have at a time, by contract; `None` is no limit.
+    /// The contractual limit on concurrent conversations for the site's agents in the `outsourcer`
+    /// pool, or `None` for no limit.
     pub outsourced_max: Option<u32>,
-    /// Conversations that they have within an hour, those that they have now among them; `None` is no limit.
+    /// The limit on conversations per hour for the site's outsourced agents, including current
+    /// conversations, or `None` for no limit.
     pub outsourced_per_hour: Option<u32>,
 }

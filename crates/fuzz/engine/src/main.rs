@@ -1,7 +1,11 @@
-//! libFuzzer around one target, chosen by `--target=NAME`, which libFuzzer passes by.
-//! Promise: `--fill=DIR` writes the target's seeds and what earlier runs kept, and runs nothing; `--pack=DIR`
-//! packs a folder of inputs, smallest first, to `--into=FILE`; `--add=DIR` adds all of a folder to that pack.
-//! Not here: the targets (`fuzz`); building it so that coverage is counted (`run.sh`).
+//! Runs libFuzzer on one target, selected with `--target=NAME`. libFuzzer ignores flags that start
+//! with `--`.
+//!
+//! Three flags manage the corpus instead of fuzzing. `--fill=DIR` writes the target's seeds and
+//! saved corpus to a directory. `--pack=DIR` packs a directory of inputs, smallest first, into
+//! `--into=FILE`. `--add=DIR` adds all inputs in a directory to that pack.
+//!
+//! The targets are in the `fuzz` crate. `run.sh` builds this binary with coverage instrumentation.
 
 #![no_main]
 
@@ -12,7 +16,8 @@ use std::sync::OnceLock;
 use fuzz::{Target, pack};
 use libfuzzer_sys::fuzz_target;
 
-/// Bytes of one target's pack: 24 targets keep less than 220 KiB in the repository.
+/// Maximum size of one target's corpus pack. With 24 targets, the repository holds less than 220
+/// KiB.
 const PACK_BYTES_MAX: usize = 9 * 1024;
 
 static TARGET: OnceLock<&Target> = OnceLock::new();
@@ -21,7 +26,7 @@ fn argument(name: &str) -> Option<String> {
     std::env::args().find_map(|argument| Some(argument.strip_prefix(name)?.to_owned()))
 }
 
-/// Reads the arguments; does not return where they ask for something else than a run.
+/// Parses the arguments. Exits the process if they request anything other than fuzzing.
 fn begin() {
     let name = argument("--target=").unwrap_or_default();
     let Some(target) = fuzz::target(&name) else {
@@ -57,7 +62,7 @@ fn fill(target: &Target, folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The inputs in a folder.
+/// Reads all inputs in a directory.
 fn inputs(folder: &Path) -> std::io::Result<Vec<Vec<u8>>> {
     let mut inputs = Vec::new();
     for entry in std::fs::read_dir(folder)? {
@@ -66,10 +71,11 @@ fn inputs(folder: &Path) -> std::io::Result<Vec<Vec<u8>>> {
     Ok(inputs)
 }
 
-/// Inputs that broke a claim: none gives way to another.
+/// Adds failing inputs to a pack. Unlike the corpus, this pack has no size limit, so no input is
+/// dropped.
 fn add(folder: &Path, file: &Path) -> std::io::Result<()> {
     let mut all = match std::fs::read(file) {
-        Ok(known) => pack::unpack(&known).ok_or_else(|| std::io::Error::other("this is no pack"))?,
+        Ok(known) => pack::unpack(&known).ok_or_else(|| std::io::Error::other("the file is not a valid pack"))?,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error),
     };

@@ -1,10 +1,11 @@
-//! Requests of clients, and frames between nodes.
-//! Promise: every kind that a target tells apart is among them.
-//! Not here: what they are read as (`api_calls`, `replicas`).
+//! Seed inputs for client requests and for frames between nodes.
+//!
+//! The seeds include every message kind that a target distinguishes. They are decoded by
+//! `api_calls` and `replicas`.
 
 #![expect(
     clippy::needless_update,
-    reason = "one form for all messages, also for those of which every field is given"
+    reason = "one macro builds all messages, including those with every field set"
 )]
 
 use pb::api::v1 as api;
@@ -20,7 +21,7 @@ const CONVERSATION: &str = "c1-9";
 const OFFER: &str = "o1-1-3";
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
-/// A message with these fields and no others.
+/// Builds a message with the given fields and defaults for the rest.
 macro_rules! of {
     ($message:ident { $($field:ident: $value:expr),* $(,)? }) => {
         api::$message { $($field: $value.into(),)* ..api::$message::default() }
@@ -218,12 +219,12 @@ fn all() -> Vec<raft::ForwardCall> {
         .collect()
 }
 
-/// Calls in their envelope.
+/// Returns encoded `ForwardCall` envelopes with sample requests.
 pub fn calls() -> Vec<Vec<u8>> {
     all().iter().map(Message::encode_to_vec).collect()
 }
 
-/// Frames of each kind between nodes.
+/// Returns one forwarding frame of each kind.
 pub fn forward_frames() -> Vec<Vec<u8>> {
     use raft::forward_request::Frame;
     let up = |request| {
@@ -330,7 +331,7 @@ fn append() -> raft::AppendCall {
     }
 }
 
-/// Frames of each kind between replicas.
+/// Returns one Raft transport frame of each kind.
 pub fn raft_frames() -> Vec<Vec<u8>> {
     use raft::exchange_request::Body as Call;
     use raft::exchange_response::Body as Answer;

@@ -1,6 +1,8 @@
-//! Two short histories on the sample plan.
-//! Promise: conversations stand in several phases at the end; every kind of command is among the entries.
-//! Not here: the bytes (`made`).
+//! Two short command histories, for a cell and for the control group, based on the sample routing
+//! configuration.
+//!
+//! The cell ends up with conversations in several phases, and the entries cover every kind of
+//! command. The parent module encodes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,11 +34,11 @@ use domain::plan::{AttributePlan, AttributeType, CustomerAttribute, FloorPlan, V
 use wire::cell::Applier;
 
 const AGENTS: [&str; 4] = ["li-wei", "wang-fang", "grace-miller", "anna-becker"];
-/// Unix milliseconds at the start.
+/// The start time in Unix milliseconds.
 const WALL_MS: u64 = 1_700_000_000_000;
 
 fn id<T: std::str::FromStr<Err = IdError>>(text: &str) -> T {
-    text.parse().expect("it is well formed")
+    text.parse().expect("the ID is valid")
 }
 
 fn request(number: u64) -> RequestId {
@@ -44,18 +46,18 @@ fn request(number: u64) -> RequestId {
 }
 
 fn id_of_request(text: &str) -> RequestId {
-    RequestId::new(text).expect("it is well formed")
+    RequestId::new(text).expect("the request ID is valid")
 }
 
-/// The sample plan, in which customers have a level.
+/// Returns the sample routing configuration with an added `level` customer attribute.
 fn sample() -> Arc<FloorPlan> {
-    let mut plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample has no fault");
+    let mut plan = wire::floor::parse(wire::floor::SAMPLE).expect("the sample configuration is valid");
     let level = AttributePlan::Any(AttributeType::Text);
     plan.attributes.insert(id("level"), level);
     Arc::new(plan)
 }
 
-/// A cell and the entries that made it.
+/// Builds a cell and records the entries that were applied to it.
 #[derive(Default)]
 struct Play {
     cell: Option<Cell>,
@@ -111,7 +113,7 @@ impl Play {
             })
     }
 
-    /// The nth conversation that an agent owns, with its owner.
+    /// Returns the `nth` conversation that has an assigned agent, and that agent.
     fn owned(&mut self, nth: usize) -> Option<(ConversationId, Actor)> {
         let all = self.conversations();
         let found = all
@@ -129,7 +131,7 @@ impl Play {
     }
 }
 
-/// A conversation asked for: the number says in which language and from whom.
+/// Returns an `Open` command. `number` determines its language and customer.
 fn open(request_id: RequestId, number: u64) -> Command {
     Command::Open(Open {
         display_name: "小明".to_owned(),
@@ -152,7 +154,7 @@ fn open(request_id: RequestId, number: u64) -> Command {
     })
 }
 
-/// A cell with conversations in several phases, and its entries.
+/// Returns a cell with conversations in several phases, and the entries that produced it.
 pub fn cell_history() -> (Cell, Vec<Entry>) {
     let mut play = Play::default();
     begin(&mut play);
@@ -189,7 +191,7 @@ fn begin(play: &mut Play) {
         }));
     }
     let mut set = BucketSet::default();
-    set.add(Bucket::numbered(17).expect("it is below the bound"));
+    set.add(Bucket::numbered(17).expect("the bucket number is in range"));
     play.step(Command::HoldBuckets(Arc::new(HeldBuckets {
         regions: BTreeMap::from([(id("nowhere"), set)]),
         others: true,
@@ -206,7 +208,7 @@ fn begin(play: &mut Play) {
     }));
 }
 
-/// An answer to the offer, if there is one, and a message.
+/// Responds to the pending offer, if there is one, and sends a customer message.
 fn talk(play: &mut Play, number: u64) {
     if let Some((offer, owner_epoch)) = play.offered() {
         let request_id = play.request();
@@ -240,7 +242,7 @@ fn talk(play: &mut Play, number: u64) {
     }));
 }
 
-/// Acts of owners.
+/// Applies actions by the assigned agents.
 fn act(play: &mut Play) {
     let acts: [fn(OwnerAct) -> Command; 3] =
         [Command::Hold, Command::Resume, Command::FinishWrapUp];
@@ -272,7 +274,7 @@ fn act(play: &mut Play) {
     }
 }
 
-/// Ends, and what the leader writes.
+/// Closes conversations and applies the commands that the leader proposes itself.
 fn end(play: &mut Play) {
     for (nth, wrap_up) in [(0, false), (0, true)] {
         if let Some((conversation, by)) = play.owned(nth) {
@@ -337,7 +339,7 @@ fn sort(conversation: ConversationId) -> Sort {
     }
 }
 
-/// Commands that the history has no occasion for.
+/// Returns entries for the commands that the history does not use.
 pub fn other_commands() -> Vec<Entry> {
     let conversation = ConversationId {
         cell: CellId(1),
@@ -429,7 +431,7 @@ fn join(node: &str, site: &str) -> Join {
 fn founding() -> ControlCommand {
     let first = join("fra-n1", "fra");
     ControlCommand::Found(Found {
-        cluster: ClusterId::new("c-1").expect("it is well formed"),
+        cluster: ClusterId::new("c-1").expect("the cluster ID is valid"),
         cluster_name: "demo".to_owned(),
         profile: first.profile,
         node: first.node,
@@ -441,7 +443,7 @@ fn founding() -> ControlCommand {
     })
 }
 
-/// What is said of sites, and wanted of them and of nodes.
+/// Returns commands that report the state of sites and nodes or change their layout.
 fn of_places() -> [ControlCommand; 13] {
     [
         ControlCommand::DeclareNode {
@@ -506,14 +508,15 @@ fn of_places() -> [ControlCommand; 13] {
             successor: id("sha"),
         }),
         ControlCommand::Refound(Refound {
-            cluster: ClusterId::new("c-2").expect("it is well formed"),
+            cluster: ClusterId::new("c-2").expect("the cluster ID is valid"),
             node: NodeId(1),
             kept: [CellId(1)].into(),
         }),
     ]
 }
 
-/// A control group with three sites, a cell and a plan, and its entries.
+/// Returns a control group with three sites, a cell and a routing configuration, and the entries
+/// that produced it.
 pub fn control_history() -> (Control, Vec<ControlEntry>) {
     let mut control = Control::new();
     let mut entries = Vec::new();

@@ -1,28 +1,31 @@
-//! Whether enough archives hold a range, and which day it is: decided from what each voter has said.
-//! Promise: pure; a majority of the voters, on two sites where the voters stand on two, with the hash that
-//! the leader's state has; no single wall clock moves the day.
-//! Not here: asking them (`collect`).
+//! Quorum rules for the archive: whether enough voters store a range, and which day they agree it
+//! is.
+//!
+//! These functions are pure. A range is safely archived when a majority of the voters report the
+//! same digest as the leader's state, and those voters span at least two sites if the cell does. No
+//! single wall clock can advance the day. The `eviction` module collects the reports.
 
 use std::collections::BTreeSet;
 
 use mutants::{Mutant, planted};
 use store::archive::{Hash16, chain_step};
 
-/// Rounds in which a range that is safe waits for voters who answer and have not written it: three seconds,
-/// thirty times what a batch takes.
+/// Number of polling rounds for which a safely archived range waits for reachable voters that have
+/// not written it yet. This is 3 seconds, or 30 times the duration of a write batch.
 const LAGGARD_ROUNDS: u32 = 6;
 
-/// What is in a range: as the state has it, or as an archive was read back.
+/// Digest and size of a range of conversations, computed from the cell state or read back from an
+/// archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Held {
-    /// The hash over it, beginning from zeros.
+    /// Chained hash of the conversations in the range, starting from all zeros.
     pub(super) digest: Hash16,
-    /// How many conversations.
+    /// Number of conversations in the range.
     pub(super) count: u64,
 }
 
 impl Held {
-    /// What conversations with these hashes come to, in the order of sealing.
+    /// Computes the digest and count from conversation hashes, given in the order they were sealed.
     pub(super) fn of(hashes: &[Hash16]) -> Self {
         Self {
             digest: fold([0; 16], hashes),
@@ -31,25 +34,27 @@ impl Held {
     }
 }
 
-/// The hash over what goes on from `start` with these.
+/// Extends the chained hash `start` with `hashes`.
 pub(super) fn fold(start: Hash16, hashes: &[Hash16]) -> Hash16 {
     hashes
         .iter()
         .fold(start, |digest, hash| chain_step(digest, *hash))
 }
 
-/// A voter and its word.
+/// One voter's report on a range of the archive.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Word {
-    /// Where it stands.
+    /// The site that the voter runs in.
     pub(super) site: String,
-    /// What it holds; `None` when it has not written everything, or has not answered.
+    /// The digest of the voter's copy, or `None` if it has not written the whole range or did not
+    /// respond.
     pub(super) held: Option<Held>,
-    /// The UTC day by its wall clock; `None` when it has not answered.
+    /// The UTC day according to the voter's wall clock, or `None` if it did not respond.
     pub(super) day: Option<u32>,
 }
 
-/// Whether a majority of all voters, on two sites where there are two, hold what the state has.
+/// Returns true if a majority of all voters report the `expected` digest. If the cell spans several
+/// sites, those voters must be in at least two.
 pub(super) fn is_safe(expected: Held, words: &[Word]) -> bool {
     let majority = words.len() / 2 + 1;
     let all_sites: BTreeSet<&str> = words.iter().map(|word| word.site.as_str()).collect();
@@ -61,9 +66,11 @@ pub(super) fn is_safe(expected: Held, words: &[Word]) -> bool {
     same.count() >= majority && sites.len() >= all_sites.len().min(2)
 }
 
-/// Whether a range may leave that was asked for in so many rounds: it is safe, and whoever answers and has not
-/// written it yet was waited for. What leaves before a voter has written it must be mended there from a peer,
-/// which costs both more than the wait.
+/// Returns true if a range can be evicted from the cell state after `rounds` polling rounds.
+///
+/// The range must be safely archived, and reachable voters that have not written it yet get
+/// `LAGGARD_ROUNDS` rounds to catch up. A voter that misses an eviction has to repair the range
+/// from a peer, which costs both nodes more than the wait.
 pub(super) fn may_leave(expected: Held, words: &[Word], rounds: u32) -> bool {
     let answers = |word: &&Word| word.day.is_some();
     let all = words
@@ -73,8 +80,8 @@ pub(super) fn may_leave(expected: Held, words: &[Word], rounds: u32) -> bool {
     is_safe(expected, words) && (all || rounds >= LAGGARD_ROUNDS)
 }
 
-/// The last day that a majority of all voters have reached, each by its own clock; `None` while no
-/// majority has answered. One clock that is wrong moves it by nothing where there are three voters.
+/// Returns the latest day that a majority of all voters have reached on their own clocks, or `None`
+/// if no majority responded. With three voters, one wrong clock does not affect the result.
 pub(super) fn day_reached(words: &[Word]) -> Option<u32> {
     let mut days: Vec<u32> = words.iter().filter_map(|word| word.day).collect();
     days.sort_unstable_by(|a, b| b.cmp(a));
@@ -110,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_on_two_sites_is_enough() {
+    fn majority_across_two_sites_is_safe() {
         let words = [
             word("fra", Some((1, 5))),
             word("iad", Some((1, 5))),
@@ -120,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_own_archive_is_sick_counts_the_others() {
+    fn range_is_safe_without_the_leaders_own_archive() {
         for ours in [None, Some((9, 5)), Some((1, 6))] {
             let words = [
                 word("fra", ours),
@@ -132,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_on_one_site_of_two_is_not() {
+    fn majority_in_one_of_two_sites_is_not_safe() {
         let words = [
             word("fra", Some((1, 5))),
             word("fra", Some((1, 5))),
@@ -148,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn others_who_agree_on_something_else_than_was_sealed_are_not_believed() {
+    fn majority_with_a_different_digest_is_not_safe() {
         for theirs in [(2, 5), (1, 4)] {
             let words = [
                 word("fra", Some((1, 5))),
@@ -160,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_safe_alone() {
+    fn single_copy_is_not_safe() {
         let words = [
             word("fra", Some((1, 5))),
             word("iad", None),
@@ -171,25 +178,25 @@ mod tests {
     }
 
     #[test]
-    fn whoever_answers_and_has_not_written_yet_is_waited_for_and_not_for_ever() {
+    fn eviction_waits_a_bounded_time_for_lagging_voters() {
         let mut words = [
             word("fra", Some((1, 5))),
             word("iad", Some((1, 5))),
             word("sha", None),
         ];
-        assert!(may_leave(EXPECTED, &words, 1), "one that is down is not");
+        assert!(may_leave(EXPECTED, &words, 1), "a voter that is down must not delay eviction");
         words[2].day = Some(20_000);
         assert!(!may_leave(EXPECTED, &words, LAGGARD_ROUNDS - 1));
         assert!(may_leave(EXPECTED, &words, LAGGARD_ROUNDS));
         words[1].held = None;
-        assert!(!may_leave(EXPECTED, &words, LAGGARD_ROUNDS), "not safe");
+        assert!(!may_leave(EXPECTED, &words, LAGGARD_ROUNDS), "the range is not safely archived");
         words[1].held = Some(EXPECTED);
         words[2].held = Some(EXPECTED);
         assert!(may_leave(EXPECTED, &words, 1));
     }
 
     #[test]
-    fn one_clock_in_three_moves_no_day() {
+    fn one_wrong_clock_of_three_does_not_change_the_day() {
         let ahead = [Some(20_365), Some(20_000), Some(20_000)];
         assert_eq!(day_reached(&days(&ahead)), Some(20_000));
         let behind = [Some(0), Some(20_000), Some(20_001)];
@@ -197,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_down_leaves_the_lower_of_two_clocks() {
+    fn earlier_of_two_clocks_is_used_when_a_voter_is_down() {
         let ahead = [Some(20_365), Some(20_000), None];
         assert_eq!(day_reached(&days(&ahead)), Some(20_000));
         let alone = [Some(20_000), None, None];

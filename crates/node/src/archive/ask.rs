@@ -1,6 +1,8 @@
-//! What nodes ask each other about archives, and the answers.
-//! Promise: an answer is bounded by a page; what cannot be read is not answered for.
-//! Not here: the way to a peer (`doors`), what is done with an answer (`collect`, `read`, `repair`).
+//! Node-to-node archive RPCs: client helpers and request handlers.
+//!
+//! A response contains at most one page, and a node never vouches for data that it cannot read. The
+//! `forward` crate provides the transport. The `eviction`, `read` and `anti_entropy` modules use
+//! the responses.
 
 use std::time::Duration;
 
@@ -18,11 +20,12 @@ use super::agree::Held;
 use super::find::query;
 use super::report;
 
-/// Whoever asks waits no longer for a node.
+/// Timeout for an archive request to a peer.
 pub(super) const ASK_WAIT: Duration = Duration::from_secs(1);
 
 impl CellArchive {
-    /// Asks one peer about this cell's archive; `None` when it does not answer in time.
+    /// Sends a request about this cell's archive to one peer. Returns `None` if the call fails or
+    /// times out.
     pub(super) async fn ask_peer(
         &self,
         peer: u64,
@@ -35,7 +38,8 @@ impl CellArchive {
             .await
     }
 
-    /// Asks all other members at once; the answers come as they arrive. A cell has five members at most.
+    /// Sends a request to all other members concurrently and yields the responses as they arrive. A
+    /// cell has at most five members.
     pub(super) fn ask_peers(
         &self,
         request: &forward_call::Request,
@@ -46,8 +50,10 @@ impl CellArchive {
             .collect()
     }
 
-    /// What is held of a range that is still in this node's state. An archive that holds something else
-    /// than the leader's state is compared with our own state, by which alone it is judged.
+    /// Reports the digest of the local copy of a range that is still in this node's state.
+    ///
+    /// If the digest differs from the leader's, this triggers a rewrite, which checks the archive
+    /// against this node's own state only.
     async fn answer_holds(&self, asked: &ArchiveHoldsRequest) -> ArchiveHolds {
         let day = self.shared.of.today();
         let left = self.left_upto().0;
@@ -105,7 +111,7 @@ impl CellArchive {
             conversation: asked.conversation,
         };
         let (store, cell) = (&self.shared.of.store, self.shared.cell.0);
-        // What the state still has is written by and by.
+        // Records that are still in the state may not have been written yet.
         let current = asked.upto <= self.left_upto().0 && !self.is_halted();
         let page = store.hashes(cell, after, asked.upto).await.ok()?;
         let next = page.next.unwrap_or(after);
@@ -123,7 +129,8 @@ impl CellArchive {
             more: page.next.is_some(),
             sealed: next.sealed,
             conversation: next.conversation,
-            // Asked after the page was read: what was dropped meanwhile is not taken for lost.
+            // Read this after the page, so that records dropped in the meantime are not mistaken
+            // for lost ones.
             dropped_upto: store.dropped_upto(cell),
         })
     }
@@ -151,7 +158,8 @@ impl CellArchive {
     }
 }
 
-/// Answers a peer's question about an archive; `None` for what is none, or cannot be answered.
+/// Handles an archive request from a peer. Returns `None` if it is not an archive request or cannot
+/// be answered.
 pub(crate) async fn answer(
     archive: &CellArchive,
     request: &forward_call::Request,

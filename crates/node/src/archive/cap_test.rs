@@ -1,5 +1,5 @@
-//! Claims about an archive that drops for lack of room what it is being mended with, over three nodes in one
-//! process.
+//! Tests that repair does not restore data that an archive dropped to stay within its size cap.
+//! They run three nodes in one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +17,16 @@ use crate::dev::talk_test::{client_of, is_formed, opened, patient};
 use crate::dev::{Dev, DevOptions, dev_with};
 use crate::start::archive_options;
 
-/// Until old days are dropped once more.
+/// Time to wait until the next pruning pass has run.
 pub(crate) const PRUNED: Duration = Duration::from_secs(601);
 
-/// Three nodes whose archives have room for nothing but the newest day, and two conversations that have left them on two
-/// days, the older one first.
+/// Starts three nodes whose archives have space for only the newest day, and evicts two
+/// conversations on two different days. The older conversation is returned first.
 pub(crate) async fn two_days(seed: u64) -> (Env, Dev, [ConversationId; 2]) {
     two_days_with(seed, without_room).await
 }
 
-/// Options for an archive that has room for nothing but the newest day.
+/// Returns options for an archive that has space for only the newest day.
 pub(crate) fn without_room(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
         archive_max_bytes: 1,
@@ -34,7 +34,7 @@ pub(crate) fn without_room(config: &Config) -> ArchiveOptions {
     }
 }
 
-/// The same with other options for each node.
+/// Like `two_days`, but with custom archive options for each node.
 pub(crate) async fn two_days_with(
     seed: u64,
     archive: fn(&Config) -> ArchiveOptions,
@@ -63,7 +63,7 @@ pub(crate) async fn two_days_with(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_dropped_for_lack_of_room_while_it_is_mended_is_not_fetched_back() {
+async fn range_dropped_during_repair_is_not_fetched_again() {
     let (_, dev, ids) = two_days(62).await;
     let archives = archives(&dev);
     let (ours, peer) = (&archives[0], &archives[1]);
@@ -72,16 +72,16 @@ async fn what_is_dropped_for_lack_of_room_while_it_is_mended_is_not_fetched_back
         store.get(1, ids[0].index.0).await.unwrap()
     };
     let range = ours.record().ranges[0];
-    assert!(range.upto < ours.record().upto, "there is a newer one");
+    assert!(range.upto < ours.record().upto, "a newer range should exist");
     let lost = peer.shared.of.store.get(1, ids[0].index.0).await.unwrap();
-    let lost = lost.expect("it is dropped later");
+    let lost = lost.expect("the record should not be dropped yet");
     sleep(PRUNED).await;
     for archive in &archives {
         assert_eq!(get(archive).await, None);
-        assert!(!archive.keeps(&range), "it goes as a whole");
+        assert!(!archive.keeps(&range), "the whole range should be dropped");
         whole(archive).await;
     }
-    // As another node has it that has more room.
+    // Simulate a peer that has more space and still stores the record.
     let store = &peer.shared.of.store;
     store.append(vec![lost.clone()]).await.unwrap();
     assert_eq!(

@@ -1,8 +1,12 @@
-//! What this node's archive of a cell is known to hold, by what this process has written and read back.
-//! Promise: pure; a range counts as here when its hash, read back from disk, was the agreed one, and when
-//! what it has grown by since was appended by this process; one of which records can be read nowhere counts as
-//! here but for these, which are known as lost; after damage nothing is known.
-//! Not here: writing (`keep`), reading back (`repair`), who may answer by it (`read`).
+//! Tracks which ranges of a cell's local archive this process has written and verified.
+//!
+//! This module is pure. A range counts as present if its digest, read back from disk, matched the
+//! digest that the cell agreed on, and this process appended everything that was added to the range
+//! since. If some records are unreadable on every member, the range counts as present except for
+//! those records, which are tracked as lost. Any damage on disk invalidates all of this state.
+//!
+//! See `writer` for writing, `anti_entropy` for verification, and `read` for how this state decides
+//! which node can answer a query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,28 +15,28 @@ use store::archive::Hash16;
 
 use super::merge::Losses;
 
-/// Entries after one and up to another.
+/// A span of log indexes, `(after, upto]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Stretch {
-    /// After this one.
+    /// Exclusive lower bound.
     pub(super) after: u64,
-    /// Up to and with this one.
+    /// Inclusive upper bound.
     pub(super) upto: u64,
 }
 
-/// The beginning of a range that was read back with the agreed hash.
+/// The prefix of a range that was read back from disk and matched the agreed digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Folded {
-    /// Up to and with this entry.
+    /// Last log index of the prefix, inclusive.
     pub(super) upto: u64,
-    /// The hash over it.
+    /// Chained hash of the prefix.
     pub(super) digest: Hash16,
-    /// How many conversations.
+    /// Number of conversations in the prefix.
     pub(super) count: u64,
 }
 
 impl Folded {
-    /// Nothing of a range that begins after this entry.
+    /// Returns the empty prefix of a range that starts after log index `after`.
     pub(super) fn none(after: u64) -> Self {
         Self {
             upto: after,
@@ -50,36 +54,37 @@ impl Folded {
     }
 }
 
-/// What of a range is lost everywhere.
+/// The records of a range that no member can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Gone {
     losses: Losses,
-    /// The range went up to here when that was found.
+    /// The last log index of the range when the loss was detected.
     upto: u64,
 }
 
-/// What is known.
+/// Verification state of one cell's local archive.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
-    /// By the beginning of each range.
+    /// The verified prefix of each range, keyed by the start of the range.
     folded: BTreeMap<u64, Folded>,
-    /// The same, for ranges of which something is lost.
+    /// The lost records of each range that has any, keyed by the start of the range.
     gone: BTreeMap<u64, Gone>,
-    /// The same, for ranges of which silent members may have what nobody else can read: these members.
+    /// Unreachable members that may have the only readable copy of some records, keyed by the start
+    /// of the range.
     awaited: BTreeMap<u64, BTreeSet<u64>>,
-    /// Everything that was sealed in here was appended by this process.
+    /// This process has appended every conversation that was sealed in this span.
     written: Stretch,
-    /// How often everything became doubtful.
+    /// Number of times this state was invalidated.
     doubts: u64,
 }
 
 impl Checked {
-    /// What was appended without a gap, up to the newest.
+    /// Returns the most recent span that was appended without a gap.
     pub(super) fn written(&self) -> Stretch {
         self.written
     }
 
-    /// Everything that was sealed in a stretch was appended.
+    /// Records that every conversation sealed in the span has been appended.
     pub(super) fn wrote(&mut self, stretch: Stretch) {
         let joined = stretch.after <= self.written.upto && self.written.after <= stretch.upto;
         self.written = match joined {
@@ -91,7 +96,8 @@ impl Checked {
         };
     }
 
-    /// Something on disk was found damaged or lost, and what else is not known: nothing counts any more.
+    /// Clears all verification state. Call this when data on disk is found damaged or missing,
+    /// because the extent of the damage is unknown.
     pub(super) fn doubt(&mut self) {
         self.folded.clear();
         self.gone.clear();
@@ -100,12 +106,14 @@ impl Checked {
         self.doubts += 1;
     }
 
-    /// The doubts so far: what was begun before one is not believed after it.
+    /// Returns the number of invalidations so far. The result of a check that started in an earlier
+    /// generation is ignored.
     pub(super) fn doubts(&self) -> u64 {
         self.doubts
     }
 
-    /// A range was read back with its hash; the reading began when there were so many doubts.
+    /// Records that a range was read back and matched its digest. `generation` is the generation in
+    /// which the read started.
     pub(super) fn found_whole(&mut self, range: &ArchivedRange, doubts: u64) {
         if doubts == self.doubts {
             self.folded.insert(range.after.0, Folded::all(range));
@@ -113,24 +121,28 @@ impl Checked {
         }
     }
 
-    /// These members do not answer, and may have what of a range nobody else can read.
+    /// Records that `members` are unreachable and may have the only readable copy of some records
+    /// in the range.
     pub(super) fn waits_for(&mut self, range: &ArchivedRange, members: BTreeSet<u64>) {
         self.awaited.insert(range.after.0, members);
     }
 
-    /// Whether the last attempt at a range had to wait for a member.
+    /// Returns true if the last attempt to repair the range had to wait for `member`.
     pub(super) fn was_awaited(&self, range: &ArchivedRange, member: u64) -> bool {
         let awaited = self.awaited.get(&range.after.0);
         awaited.is_some_and(|members| members.contains(&member))
     }
 
-    /// All members that are waited for.
+    /// Returns all members that a repair is waiting for.
     pub(super) fn awaited(&self) -> BTreeSet<u64> {
         self.awaited.values().flatten().copied().collect()
     }
 
-    /// Every archive was asked for a range behind `before`, and what can be read of it is here; the asking began when
-    /// there were so many doubts. It goes on from the agreed hash, as if it were whole.
+    /// Records that some records of a range are lost.
+    ///
+    /// Every member was queried for the part after `before`, and all readable records are now
+    /// stored locally. Later verification continues from the agreed digest as if the range were
+    /// intact. `generation` is the generation in which the queries started.
     pub(super) fn found_lossy(
         &mut self,
         range: &ArchivedRange,
@@ -152,13 +164,14 @@ impl Checked {
         self.gone.insert(range.after.0, Gone { losses, upto });
     }
 
-    /// Whether something of a range is lost.
+    /// Returns true if the range has lost records.
     pub(super) fn is_lossy(&self, range: &ArchivedRange) -> bool {
         self.gone.contains_key(&range.after.0)
     }
 
-    /// Whether a conversation is known to be lost, or may be one of those whose names are lost as well: it is
-    /// sealed after it was opened.
+    /// Returns true if a conversation is known to be lost, or could be one of the lost records with
+    /// an unknown ID. A conversation is sealed after it is opened, so only those opened before the
+    /// end of such a range qualify.
     pub(super) fn is_lost(&self, conversation: u64) -> bool {
         self.gone.values().any(|Gone { losses, upto }| {
             let named = losses.named.iter();
@@ -167,7 +180,7 @@ impl Checked {
         })
     }
 
-    /// What is lost of all ranges together.
+    /// Returns the lost records of all ranges combined.
     pub(super) fn losses(&self) -> Losses {
         let mut all = Losses::default();
         let each = self.gone.values().map(|gone| gone.losses.clone());
@@ -175,14 +188,16 @@ impl Checked {
         all
     }
 
-    /// A range was read back with another hash: what it has grown by since it was read back last.
+    /// Records a digest mismatch. The part that was added to the range since its last verification
+    /// no longer counts as written.
     pub(super) fn found_differing(&mut self, range: &ArchivedRange) {
         if self.written.after < range.upto.0 {
             self.written.after = self.written.upto.min(range.upto.0);
         }
     }
 
-    /// How much of a range was read back; another hash at the same end is another range.
+    /// Returns the verified prefix of a range. A stored prefix with the same end but a different
+    /// digest belongs to a different range and is ignored.
     pub(super) fn folded_upto(&self, range: &ArchivedRange) -> Folded {
         let all = Folded::all(range);
         let before = self.folded.get(&range.after.0);
@@ -192,26 +207,27 @@ impl Checked {
             .unwrap_or_else(|| Folded::none(range.after.0))
     }
 
-    /// Whether a range was read back to its end with its hash.
+    /// Returns true if the entire range was read back and matched its digest.
     pub(super) fn is_folded(&self, range: &ArchivedRange) -> bool {
         self.folded.get(&range.after.0) == Some(&Folded::all(range))
     }
 
-    /// Whether a range is known to be here: read back, but for what this process has appended since.
+    /// Returns true if the range is known to be present: it was verified, apart from records that
+    /// this process has appended since.
     pub(super) fn has(&self, range: &ArchivedRange) -> bool {
         let upto = self.folded_upto(range).upto;
         let grown = self.written.after <= upto && range.upto.0 <= self.written.upto;
         self.is_folded(range) || grown
     }
 
-    /// A range differs although what it has grown by is whole, or something that was lost is not any more: it is read
-    /// back from its beginning.
+    /// Clears the state of a range so that it is verified from its start. Used when the range
+    /// mismatches although its newest part is intact, or when lost records were recovered.
     pub(super) fn forget(&mut self, range: &ArchivedRange) {
         self.folded.remove(&range.after.0);
         self.gone.remove(&range.after.0);
     }
 
-    /// Forgets ranges that are kept no longer.
+    /// Removes the state of ranges that are no longer retained.
     pub(super) fn retain(&mut self, ranges: &[ArchivedRange]) {
         let kept = |after: &u64| ranges.iter().any(|range| range.after.0 == *after);
         self.folded.retain(|after, _| kept(after));
@@ -243,17 +259,17 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_grows_by_what_was_written_here_stays_known() {
+    fn verified_range_stays_present_when_extended_by_local_writes() {
         let mut checked = Checked::default();
         checked.found_whole(&range(0, 10, 1), 0);
         checked.wrote(stretch(10, 30));
         assert!(checked.has(&range(0, 20, 2)));
         assert!(!checked.is_folded(&range(0, 20, 2)));
-        assert!(!checked.has(&range(0, 31, 3)), "more than was written");
+        assert!(!checked.has(&range(0, 31, 3)), "the range extends past what was written");
     }
 
     #[test]
-    fn what_left_without_being_written_here_is_not_known() {
+    fn range_evicted_without_a_local_write_is_not_present() {
         let mut checked = Checked::default();
         checked.found_whole(&range(0, 10, 1), 0);
         checked.wrote(stretch(0, 10));
@@ -264,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_after_a_doubt_and_what_was_read_before_it_does_not_count() {
+    fn invalidation_clears_state_and_ignores_earlier_reads() {
         let mut checked = Checked::default();
         checked.wrote(stretch(0, 10));
         let before = checked.doubts();
@@ -277,17 +293,17 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_differs_is_not_known_though_this_process_wrote_it() {
+    fn mismatched_range_is_not_present_even_if_written_locally() {
         let mut checked = Checked::default();
         checked.wrote(stretch(0, 30));
         checked.found_differing(&range(0, 10, 1));
         assert!(!checked.has(&range(0, 10, 1)));
-        assert!(checked.has(&range(10, 30, 2)), "another range");
-        assert_eq!(checked.written().upto, 30, "nothing is written twice by it");
+        assert!(checked.has(&range(10, 30, 2)), "other ranges are unaffected");
+        assert_eq!(checked.written().upto, 30, "a mismatch must not cause duplicate writes");
     }
 
     #[test]
-    fn a_range_whose_end_differs_is_read_on_from_where_it_was_whole() {
+    fn mismatched_suffix_is_reverified_from_the_verified_prefix() {
         let mut checked = Checked::default();
         checked.found_whole(&range(0, 10, 1), 0);
         checked.wrote(stretch(0, 30));
@@ -311,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_with_losses_is_here_but_for_them_and_goes_on() {
+    fn range_with_lost_records_is_present_and_can_grow() {
         let mut checked = Checked::default();
         let first = range(0, 10, 1);
         checked.found_lossy(&first, Folded::none(0), losses(&[4], 0), 0);
@@ -319,29 +335,29 @@ mod tests {
         assert!(checked.is_lost(4) && !checked.is_lost(3));
         let grown = range(0, 20, 2);
         let before = checked.folded_upto(&grown);
-        assert_eq!(before, Folded::all(&first), "it is read on from there");
+        assert_eq!(before, Folded::all(&first), "verification resumes after the prefix");
         checked.found_lossy(&grown, before, losses(&[12], 0), 0);
         assert!(checked.is_lost(4) && checked.is_lost(12));
         assert_eq!(checked.losses().count(), 2);
         checked.found_lossy(&grown, Folded::none(0), losses(&[12], 0), 0);
-        assert!(!checked.is_lost(4), "all of it was asked for again");
+        assert!(!checked.is_lost(4), "the whole range was queried again");
         checked.forget(&grown);
         assert!(!checked.has(&grown) && !checked.is_lossy(&grown));
     }
 
     #[test]
-    fn what_lost_its_name_may_be_any_that_was_opened_before() {
+    fn unidentified_loss_covers_every_conversation_opened_earlier() {
         let mut checked = Checked::default();
         checked.found_lossy(&range(0, 10, 1), Folded::none(0), losses(&[], 1), 0);
         assert!(checked.is_lost(9) && !checked.is_lost(10));
         checked.doubt();
-        assert!(!checked.is_lost(9), "nothing is known");
+        assert!(!checked.is_lost(9), "invalidation clears the losses");
         checked.found_lossy(&range(0, 10, 1), Folded::none(0), losses(&[], 1), 0);
-        assert!(!checked.is_lost(9), "it was asked for before the doubt");
+        assert!(!checked.is_lost(9), "the query started before the invalidation");
     }
 
     #[test]
-    fn another_digest_at_the_same_end_is_another_range() {
+    fn different_digest_at_the_same_end_is_a_different_range() {
         let mut checked = Checked::default();
         checked.found_whole(&range(0, 10, 1), 0);
         assert!(!checked.has(&range(0, 10, 2)));

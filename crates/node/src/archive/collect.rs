@@ -1,8 +1,12 @@
-//! While this node leads a cell: asks the voters what they hold of what is sealed, and says what may leave.
-//! Promise: what is asked for is what the leader's state has, so a leader whose own archive is sick holds
-//! nothing up; our own word is read back from disk like everybody else's; nobody is waited for longer than
-//! a second; a range that is asked for stays the same until it has left.
-//! Not here: judging the words (`agree`), answering (`ask`), proposing (`conversation`).
+//! Decides, on a cell's leader, which sealed conversations can be evicted from the cell state.
+//!
+//! The leader polls the voters for the digest of their archived copy and compares it with its own
+//! state, so a faulty archive on the leader does not block eviction. The leader's copy is read back
+//! from disk like any other. Each peer has one second to respond. The candidate range stays fixed
+//! until it has been evicted.
+//!
+//! The quorum rules are in `quorum` and the request handlers are in `peer_rpc`. The `actors` crate
+//! proposes the eviction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,27 +27,28 @@ use super::agree::{Held, Word, day_reached, fold, may_leave};
 use super::ask::ASK_WAIT;
 use super::record::hash_of;
 
-/// How often the voters are asked.
+/// Interval at which the leader polls the voters.
 const ROUND: Duration = Duration::from_millis(500);
-/// Conversations that leave by one entry at most: letting them go takes milliseconds.
+/// Maximum number of conversations that one log entry evicts. Evicting this many takes
+/// milliseconds.
 const LEAVING_MAX: usize = 2_048;
 
-/// The task that asks.
+/// Background task that polls the voters and publishes the range that is safe to evict.
 pub(crate) struct Collector {
     archive: CellArchive,
     group: raft::GroupHandle<CellReplica>,
     leaving: Option<Leaving>,
-    /// How often it was asked for.
+    /// Number of rounds for which the current candidate has been polled.
     rounds: u32,
 }
 
-/// A range that is to leave, as the leader's state has it.
+/// A range that is due for eviction, as recorded in the leader's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Leaving {
     after: LogIndex,
     upto: LogIndex,
     hashes: Arc<[Hash16]>,
-    /// What the hashes come to.
+    /// Digest and count of `hashes`.
     held: Held,
 }
 
@@ -68,17 +73,18 @@ impl Collector {
         }
     }
 
-    /// Asks again and again until the node stops.
+    /// Polls the voters periodically until the node stops.
     pub(crate) async fn run(mut self) {
         let stop = self.archive.shared.of.stop.clone();
-        // One that panicked has left its last word.
+        // Clear any result left by a previous run of this task that panicked.
         self.archive.shared.safe.send_replace(None);
         while stop.unless(sleep(ROUND)).await.is_some() && stop.unless(self.round()).await.is_some()
         {
         }
     }
 
-    /// Without a word of this round there is none: an old one may be about another state.
+    /// Runs one polling round. It always replaces the published result, because an older result may
+    /// refer to a different state.
     async fn round(&mut self) {
         let leadership = *self.group.leadership().borrow();
         let safe = match leadership.is_self && !self.archive.is_halted() {
@@ -91,7 +97,7 @@ impl Collector {
         self.archive.shared.safe.send_replace(safe);
     }
 
-    /// What may leave the state, by the word of enough voters.
+    /// Polls the voters and returns the range that can be evicted, if a quorum has archived it.
     async fn collect(&mut self, term: u64) -> Option<Safe> {
         let leaving = self.next_leaving().await;
         let forgets = self.archive.has_old_ranges();
@@ -120,7 +126,8 @@ impl Collector {
         })
     }
 
-    /// What has been asked for, as long as it has not left; else what is sealed by now.
+    /// Returns the current candidate if it has not been evicted yet. Otherwise, builds a new one
+    /// from the conversations sealed so far.
     async fn next_leaving(&mut self) -> Leaving {
         let after = self.archive.left_upto();
         if let Some(leaving) = &self.leaving
@@ -134,7 +141,7 @@ impl Collector {
             (after, applied, sealed)
         });
         let upto = match sealed.last() {
-            // What one entry seals leaves as a whole.
+            // Conversations sealed by the same log entry are evicted together.
             Some((last, _)) if sealed.len() > LEAVING_MAX => LogIndex(last.0 - 1),
             Some((last, _)) => *last,
             None => upto,
@@ -153,7 +160,7 @@ impl Collector {
         join_all(words).await
     }
 
-    /// What one voter says: this node like any other.
+    /// Fetches one voter's report. The local node is checked in the same way as the peers.
     async fn word(&self, voter: u64, leaving: &Leaving) -> Word {
         let of = &self.archive.shared.of;
         let expected = leaving.held;
@@ -196,7 +203,8 @@ fn read_word(answer: Option<forward_answer::Response>) -> (Option<Held>, Option<
     (held, Some(holds.day))
 }
 
-/// The word that a range may leave. A day that has not come yet prolongs the last range.
+/// Builds the command that evicts a range. If `day` is earlier than the day of the last range, the
+/// last range is extended.
 fn leaves(
     record: &ArchiveRecord,
     leaving: &Leaving,
@@ -213,7 +221,8 @@ fn leaves(
     }
 }
 
-/// The word that old ranges are forgotten while nothing leaves: the last one goes on, by nothing.
+/// Builds the command that expires old ranges when there is nothing to evict. It extends the last
+/// range by zero conversations.
 fn forgetting(record: &ArchiveRecord, upto: LogIndex, keep_from_day: u32) -> Option<ArchivedUpto> {
     let (first, last) = (record.ranges.first()?, record.ranges.last()?);
     (first.day < keep_from_day && record.upto < upto).then_some(ArchivedUpto {
@@ -226,25 +235,27 @@ fn forgetting(record: &ArchiveRecord, upto: LogIndex, keep_from_day: u32) -> Opt
 }
 
 impl CellArchive {
-    /// What the state remembers of what has left.
+    /// Returns the cell state's record of the ranges that have been evicted.
     pub(super) fn record(&self) -> ArchiveRecord {
         let view = &self.shared.view;
         view.with(|cell, _| cell.state().meta().archive.clone())
     }
 
-    /// Up to which entry what was sealed has left the state.
+    /// Returns the log index up to which sealed conversations have been evicted from the cell
+    /// state.
     pub(super) fn left_upto(&self) -> LogIndex {
         let view = &self.shared.view;
         view.with(|cell, _| cell.state().meta().archive.upto)
     }
 
-    /// Whether the state has ranges that are kept no longer, by this node's clock.
+    /// Returns true if the cell state lists ranges that are past retention according to the local
+    /// clock.
     fn has_old_ranges(&self) -> bool {
         let oldest = self.record().ranges.first().map(|range| range.day);
         oldest.is_some_and(|day| day < self.shared.of.keep_from())
     }
 
-    /// The hashes of conversations as archives have them.
+    /// Computes the hash that each conversation has as an archive record.
     pub(super) async fn hashes(&self, sealed: Vec<Arc<Conversation>>) -> Vec<Hash16> {
         let compute = &self.shared.of.env.compute;
         let hash = move || {
@@ -256,8 +267,8 @@ impl CellArchive {
         compute.run(hash).await
     }
 
-    /// What this node's archive holds of a range that is still in the state, read back from disk; `None`
-    /// where it cannot say.
+    /// Reads a range that has not been evicted yet back from the local archive and returns its
+    /// digest. Returns `None` if the range is not fully written or cannot be read.
     pub(super) async fn holds(&self, after: u64, upto: u64) -> Option<Held> {
         let written = self.shared.checked.lock().written();
         if after < written.after || written.upto < upto {
@@ -270,8 +281,9 @@ impl CellArchive {
                 count: chained.count,
             }),
             Err(error) => {
-                tracing::warn!(cell, after, upto, %error, "a range of the archive cannot be read back");
-                // What is only busy, or a disk that fails, is not mended by writing once more.
+                tracing::warn!(cell, after, upto, %error, "failed to read back an archive range");
+                // Only missing records need a rewrite. It would not help with a busy store or a
+                // failing disk.
                 if matches!(error, ChainError::Missing { .. }) {
                     self.write_anew();
                 }
@@ -280,7 +292,7 @@ impl CellArchive {
         }
     }
 
-    /// Has give way whatever is here from one place to another.
+    /// Discards all local records from position `from` to position `to`, inclusive.
     pub(super) async fn discard(&self, from: Sealing, to: Sealing) -> Result<(), ArchiveError> {
         let store = &self.shared.of.store;
         store.discard(self.shared.cell.0, from, to).await
@@ -318,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_of_the_same_day_goes_on_from_the_hash_before_and_of_another_from_zeros() {
+    fn digest_continues_within_a_day_and_restarts_on_a_new_day() {
         let record = record(&[100, 101]);
         let same = leaves(&record, &leaving(), (101, 11));
         assert_eq!(same.digest.0, fold([2; 16], &leaving().hashes));
@@ -328,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_before_the_last_range_prolongs_it() {
+    fn earlier_day_extends_the_last_range() {
         let record = record(&[100, 101]);
         let next = leaves(&record, &leaving(), (0, 0));
         assert_eq!((next.day, next.keep_from_day), (101, 0));
@@ -336,15 +348,15 @@ mod tests {
     }
 
     #[test]
-    fn old_ranges_are_forgotten_though_nothing_leaves() {
+    fn old_ranges_expire_without_an_eviction() {
         let record = record(&[100, 101]);
-        assert_eq!(forgetting(&record, LogIndex(25), 100), None, "none is old");
+        assert_eq!(forgetting(&record, LogIndex(25), 100), None, "no range has expired");
         assert_eq!(
             forgetting(&record, LogIndex(20), 101),
             None,
-            "no entry since"
+            "the log has not advanced"
         );
-        let next = forgetting(&record, LogIndex(25), 101).expect("one is old");
+        let next = forgetting(&record, LogIndex(25), 101).expect("one range should have expired");
         assert_eq!((next.count, next.day, next.digest.0), (0, 101, [2; 16]));
     }
 }

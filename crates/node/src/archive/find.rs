@@ -1,8 +1,10 @@
-//! Searching the archive of a cell: here, or where a peer has what this node lacks.
-//! Promise: a page is given only by an archive that has checked everything that has left; what is damaged in
-//! it is looked for in the others, one by one; where none has it, it is told as lost, or counted while it is still
-//! being looked for.
-//! Not here: one conversation by its id (`read`), who may search (`api`).
+//! Searches a cell's archive, falling back to peers when the local archive is incomplete.
+//!
+//! Only an archive that has verified all evicted ranges can serve a page. Each damaged record on
+//! the page is looked up in the other archives. If none has it, the record is reported as lost, or
+//! counted as damaged while repair is still looking for it.
+//!
+//! Lookup by conversation ID is in `read`. Authorization is in the `api` crate.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -19,25 +21,26 @@ use super::CellArchive;
 use super::ask::ASK_WAIT;
 use super::record::of_bytes;
 
-/// Records of one page that are asked for at once where they are damaged: of some kilobytes each.
+/// Maximum number of damaged records of a page that are fetched concurrently. Each is a few
+/// kilobytes.
 const FILLS_AT_ONCE: usize = 8;
-/// A page that has everything but what is lost is not kept back any longer for one that tells more of it: the time of a
-/// question around the earth.
+/// How long to wait for a better page from a peer when a usable one is already available. This is
+/// about one round trip around the world.
 const BETTER_WAIT: Duration = Duration::from_millis(300);
-/// What has not come by then stays left out.
+/// Timeout for fetching the damaged records of a page. Records that arrive later are omitted.
 const FILL_WAIT: Duration = Duration::from_secs(1);
 
-/// A page as one archive has it.
+/// One page of search results from a single archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Read {
-    /// The records that can be read.
+    /// The readable records.
     records: Vec<Bytes>,
-    /// Those that cannot, in the order of the page.
+    /// The unreadable records, in page order.
     lost: Vec<Lost>,
-    /// Those of which only the number is known.
+    /// Number of unreadable records whose ID is unknown.
     nameless: u32,
     next: Option<ArchivePlace>,
-    /// The archive has checked everything that it keeps of what had left.
+    /// True if the archive has verified every evicted range that it retains.
     complete: bool,
 }
 
@@ -47,15 +50,18 @@ impl Read {
         named.saturating_add(self.nameless)
     }
 
-    /// Which of two pages of one question is the better one: that with fewer damaged records. Where something is lost, an
-    /// index that was built anew does not know of it any more, and one that does goes before.
+    /// Returns a key for comparing pages of the same query, where higher is better.
+    ///
+    /// The page with fewer damaged records wins. If records are lost (`lossy`), the page that knows
+    /// of more records wins first, because a rebuilt index no longer lists the lost ones.
     fn rank(&self, lossy: bool) -> (usize, Reverse<u32>) {
         let damaged = self.damaged();
         let known = self.records.len() + damaged as usize;
         (if lossy { known } else { 0 }, Reverse(damaged))
     }
 
-    /// The page with each damaged record in its place that was found elsewhere, and the lost ones named.
+    /// Builds the final page: inserts records recovered from other archives at their positions and
+    /// lists the IDs of lost records.
     fn filled(self, found: Vec<(Lost, Elsewhere)>) -> ArchivePage {
         let mut damaged = self.damaged();
         let mut lost = Vec::new();
@@ -69,7 +75,7 @@ impl Read {
                 match other {
                     Elsewhere::Lost => lost.push(which.conversation),
                     Elsewhere::Another => {}
-                    // An answer between nodes holds no more.
+                    // The record would exceed the size limit of a node-to-node response.
                     Elsewhere::Found(other) if bytes + other.len() > PAGE_BYTES_MAX => continue,
                     Elsewhere::Found(other) => {
                         bytes += other.len();
@@ -89,13 +95,14 @@ impl Read {
     }
 }
 
-/// What became of a record that is damaged where its page was read.
+/// Result of looking up a damaged record in the other archives.
 #[derive(Debug, PartialEq, Eq)]
 enum Elsewhere {
     Found(Bytes),
-    /// It is of no such page: it has only the hash of a name in common with what is looked for.
+    /// The record does not match the query. It was listed only because of a hash collision in the
+    /// index.
     Another,
-    /// No archive can read it.
+    /// No archive can read the record.
     Lost,
 }
 
@@ -134,13 +141,14 @@ impl From<ArchiveFound> for Read {
 }
 
 impl CellArchive {
-    /// From this archive where it has everything, else from a peer that has: a page that lacks what this
-    /// node lacks looks like any other. Of pages with damaged records the best is taken.
+    /// Returns one page of results from the local archive if it is complete, or else from a peer
+    /// with a complete archive. An incomplete archive cannot be used, because its page would
+    /// silently omit records. If pages contain damaged records, the best page is used.
     pub(super) async fn search(&self, query: ArchiveQuery) -> Result<ArchivePage, ArchiveError> {
         let upto = self.left_upto().0;
         let (mut best, reason) = match self.find_here(&query, upto).await {
             Ok(read) if read.complete => (Some(read), String::new()),
-            Ok(_) => (None, "this node does not have everything".to_owned()),
+            Ok(_) => (None, "this node's archive is incomplete".to_owned()),
             Err(error) => (None, error.to_string()),
         };
         let lossy = self.shared.checked.lock().losses().count() > 0;
@@ -174,7 +182,7 @@ impl CellArchive {
         Ok(best.filled(found))
     }
 
-    /// Looks in all archives for what is damaged in the one that a page is of.
+    /// Looks up each damaged record of a page in all archives.
     async fn find_lost(&self, query: &ArchiveQuery, lost: &[Lost]) -> Vec<(Lost, Elsewhere)> {
         let deadline = Instant::now() + FILL_WAIT;
         let cell = self.shared.cell.0;
@@ -195,7 +203,7 @@ impl CellArchive {
         found.filter_map(std::future::ready).collect().await
     }
 
-    /// A page of this archive.
+    /// Reads one page of results from the local archive.
     pub(super) async fn find_here(
         &self,
         query: &ArchiveQuery,
@@ -231,7 +239,7 @@ impl CellArchive {
     }
 }
 
-/// Whether a record is what is looked for.
+/// Returns true if the record matches the query's customer or agent.
 fn is_of(query: &ArchiveQuery, record: &Record) -> bool {
     match &query.by {
         ArchiveBy::Customer(key) => record.customer == *key,
@@ -240,7 +248,7 @@ fn is_of(query: &ArchiveQuery, record: &Record) -> bool {
     }
 }
 
-/// A query as a peer is asked.
+/// Converts a query into a request for a peer.
 fn asked(query: ArchiveQuery, upto: u64) -> ArchiveFindRequest {
     let (customer, agent) = match query.by {
         ArchiveBy::Customer(key) => (key, String::new()),
@@ -258,7 +266,7 @@ fn asked(query: ArchiveQuery, upto: u64) -> ArchiveFindRequest {
     }
 }
 
-/// A place as the archive's files know it, within one cell.
+/// Converts a page cursor into the store's page token for a single cell.
 fn token(place: ArchivePlace) -> PageToken {
     PageToken {
         closed_ms: place.closed_ms,
@@ -274,7 +282,7 @@ fn place_of(token: PageToken) -> ArchivePlace {
     }
 }
 
-/// A place as nodes say it to each other; nothing for none.
+/// Serializes a page cursor for node-to-node messages, where empty bytes mean no cursor.
 fn written(place: ArchivePlace) -> Bytes {
     Bytes::copy_from_slice(&token(place).to_bytes())
 }
@@ -283,7 +291,7 @@ fn place(written: &[u8]) -> Option<ArchivePlace> {
     PageToken::from_bytes(written).map(place_of)
 }
 
-/// The query that a peer asks.
+/// Converts a peer's request into a query.
 pub(super) fn query(asked: &ArchiveFindRequest) -> ArchiveQuery {
     let by = match (asked.customer.is_empty(), asked.agent.is_empty()) {
         (false, _) => ArchiveBy::Customer(asked.customer.clone()),
@@ -304,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_reaches_a_peer_as_it_was_asked() {
+    fn query_round_trips_through_a_peer_request() {
         let by = [
             ArchiveBy::Customer(Bytes::from_static(b"web\0zoe")),
             ArchiveBy::Agent("ana".to_owned()),
@@ -334,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_elsewhere_stands_in_its_place_and_the_rest_is_counted() {
+    fn recovered_records_keep_their_position_and_the_rest_are_counted() {
         let blob = |text: &'static str| Bytes::from_static(text.as_bytes());
         let page = Read {
             records: vec![blob("b"), blob("d")],
@@ -343,7 +351,7 @@ mod tests {
             ..Read::default()
         };
         let same = Read::from(ArchiveFound::from(page.clone()));
-        assert_eq!(same, page, "it is the same where a peer gives it");
+        assert_eq!(same, page, "the page should round-trip through a peer response");
         let found = vec![
             (lost(5, 0), Elsewhere::Found(blob("a"))),
             (lost(4, 1), Elsewhere::Lost),
@@ -353,11 +361,11 @@ mod tests {
         let filled = page.filled(found);
         assert_eq!(filled.records, [blob("a"), blob("b"), blob("d"), blob("e")]);
         assert_eq!(filled.lost, [4]);
-        assert_eq!(filled.damaged, 2, "one has no copy yet, and one no name");
+        assert_eq!(filled.damaged, 2, "one record is not recovered yet and one has no ID");
     }
 
     #[test]
-    fn a_page_takes_no_more_than_an_answer_may_hold() {
+    fn page_stays_within_the_response_size_limit() {
         let page = Read {
             records: vec![Bytes::from(vec![0; PAGE_BYTES_MAX])],
             lost: vec![lost(5, 0)],

@@ -1,9 +1,13 @@
-//! Mending a range of which no archive has all: from each archive what it can still read.
-//! Promise: nothing here gives way, and no record with another content is taken, unless the hashes of all that is
-//! gathered fold to the agreed one; records count as lost only after every other member was asked, each with
-//! everything of the range written and let go, but for one that is gone and that an operator has taken out;
-//! what the others have dropped for lack of room is neither lost nor missing, here either.
-//! Not here: what the archives' words come to (`merge`), which range is mended when (`repair`).
+//! Repairs a range that no single archive has intact by combining the readable records of all
+//! members.
+//!
+//! Local records are discarded or replaced only if the combined hashes match the digest that the
+//! cell agreed on. Records are declared lost only after every other member has responded and has
+//! written and evicted the whole range. The exception is an unreachable member that an operator has
+//! decommissioned. A range that the other members dropped to stay within their size cap is neither
+//! lost nor missing, and is dropped locally too.
+//!
+//! The `merge` module combines the responses, and `anti_entropy` schedules repairs.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,24 +22,26 @@ use super::mend::Mended;
 use super::merge::{Losses, Merge, Merged, Plan, Word};
 use super::repair::is_kept;
 
-/// What came of gathering.
+/// Outcome of a repair from all members.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Gathered {
-    /// As far as the hash over all of it was reached.
+    /// No records are lost. The value says how far the repair got.
     Mended(Mended),
-    /// Everything is here but what no archive can read.
+    /// All records are stored locally except these, which no archive can read.
     AllButLost(Losses),
 }
 
-/// The hashes of one archive as they are walked over.
+/// Cursor over the record hashes of one member's archive.
 struct Side {
-    /// Whose; `None` for this node's own.
+    /// The member's node ID, or `None` for the local archive.
     peer: Option<u64>,
     ahead: VecDeque<Hashed>,
     next: Option<Sealing>,
-    /// It has answered so far, with everything that it will ever have of the range.
+    /// True if the member has answered every request so far and will write no further records of
+    /// the range.
     current: bool,
-    /// What it has dropped for lack of room, as it said last; `None` where it does not answer.
+    /// The log index up to which the member last reported dropping records for lack of space, or
+    /// `None` if it is unreachable.
     dropped_upto: Option<u64>,
 }
 
@@ -50,7 +56,8 @@ impl Side {
         }
     }
 
-    /// Its word about a place that is the next of all.
+    /// Consumes and returns this archive's status for the record at `at`, which must be the lowest
+    /// position among all cursors.
     fn word(&mut self, at: Sealing) -> Word {
         match self.ahead.pop_front_if(|hashed| hashed.at == at) {
             None => Word::Unknown,
@@ -63,7 +70,8 @@ impl Side {
 }
 
 impl CellArchive {
-    /// Mends a range behind a part of it from all members together.
+    /// Repairs the part of a range after the verified prefix `before`, using the records of all
+    /// members.
     pub(super) async fn gather(
         &self,
         range: &ArchivedRange,
@@ -90,9 +98,9 @@ impl CellArchive {
                 let silent = sides.iter().filter(|side| side.dropped_upto.is_none());
                 let silent: BTreeSet<u64> = silent.filter_map(|side| side.peer).collect();
                 self.shared.checked.lock().waits_for(range, silent);
-                return Err("no archive that answers has all of it, and not all answer".to_owned());
+                return Err("no reachable archive has the whole range, and some members are unreachable".to_owned());
             }
-            Merged::Contradicts => return Err("the archives contradict each other".to_owned()),
+            Merged::Contradicts => return Err("the archives have conflicting records".to_owned()),
         };
         let more = plan.more;
         if !self.carry_out(range, plan, &peers).await? {
@@ -129,7 +137,8 @@ impl CellArchive {
         }
     }
 
-    /// Reads on where a side has nothing left. A peer that fails is gone on without.
+    /// Fetches the next page of hashes if the cursor's buffer is empty. If a peer fails, the repair
+    /// continues without it.
     async fn refill(&self, range: &ArchivedRange, side: &mut Side) -> Result<(), String> {
         while let Some(after) = side.next.filter(|_| side.ahead.is_empty()) {
             let page = match side.peer {
@@ -141,7 +150,7 @@ impl CellArchive {
                         page.hashes
                     }
                     Err(reason) => {
-                        tracing::debug!(peer, reason, "an archive is not gathered from");
+                        tracing::debug!(peer, reason, "skipping a peer's archive during repair");
                         (side.next, side.current) = (None, false);
                         side.dropped_upto = None;
                         return Ok(());
@@ -154,9 +163,12 @@ impl CellArchive {
         Ok(())
     }
 
-    /// Whether an archive has said all that it ever will. One that is silent may come back with what nobody else can
-    /// read, so that only an operator's word ends the waiting for it. That is said of nodes that live as well: they may be
-    /// slow, or read their index anew. So it counts once no connection leads there, and an earlier attempt was in vain too.
+    /// Returns true if a member can contribute no further records to the range.
+    ///
+    /// An unreachable member may come back with the only readable copy, so the repair waits for it
+    /// until an operator decommissions it. A decommissioned node may still be alive and merely slow
+    /// or rebuilding its index. It is therefore ignored only once it is disconnected and an earlier
+    /// attempt has also waited for it.
     fn has_spoken(&self, range: &ArchivedRange, side: &Side) -> bool {
         let is_gone = |peer| {
             let was_awaited = self.shared.checked.lock().was_awaited(range, peer);
@@ -165,20 +177,22 @@ impl CellArchive {
         side.current || (side.dropped_upto.is_none() && side.peer.is_some_and(is_gone))
     }
 
-    /// Whether an operator has taken a member out.
+    /// Returns true if an operator has removed the member or is decommissioning it.
     fn is_taken_out(&self, peer: u64) -> bool {
         let control = self.shared.of.control.latest();
         let node = control.nodes.get(&NodeId(peer));
         node.is_none_or(|node| !node.stays())
     }
 
-    /// Whether a member is to go, or its site is down: it may never answer again.
+    /// Returns true if the member is decommissioned or its site is down, so that it may never
+    /// respond again.
     fn is_peer_lost(&self, peer: u64) -> bool {
         let control = self.shared.of.control.latest();
         self.is_taken_out(peer) || control.is_down_at(NodeId(peer))
     }
 
-    /// Goes on without a range that the others have dropped: a node that came later could never have it.
+    /// Marks a range as dropped locally because the other members have dropped it. A node that
+    /// joined later could never obtain it.
     async fn forgo(&self, range: &ArchivedRange) -> Result<(), String> {
         let (store, cell) = (&self.shared.of.store, self.shared.cell.0);
         let noted = store.forgo(cell, range.upto.0).await;
@@ -186,12 +200,14 @@ impl CellArchive {
         tracing::info!(
             cell,
             upto = range.upto.0,
-            "the other archives have dropped what was sealed up to here for lack of room; it is not kept here either"
+            "the other members dropped archive records up to this index for lack of space; this \
+             node will not retain them either"
         );
         Ok(())
     }
 
-    /// Whether it was done; it is not when the range was dropped meanwhile for lack of room.
+    /// Applies a repair plan. Returns false if the range was dropped for lack of space in the
+    /// meantime.
     async fn carry_out(
         &self,
         range: &ArchivedRange,
@@ -206,7 +222,7 @@ impl CellArchive {
             discarded.map_err(|error| error.to_string())?;
         }
         for (side, wanted) in plan.wanted {
-            // The first word is our own, of which nothing is wanted.
+            // Index 0 is the local archive, from which nothing is fetched.
             let peer = side.checked_sub(1).and_then(|at| peers.get(at));
             let Some(peer) = peer else { continue };
             if !self.take(range, *peer, wanted).await? {
@@ -217,8 +233,11 @@ impl CellArchive {
     }
 }
 
-/// Whether a range was dropped for lack of room by all other archives, of which more than half answer. One that is silent for
-/// a moment is asked again; one that is lost is not waited for, since its successor must get on without it.
+/// Returns true if more than half of the other members respond and all of them have dropped the
+/// range for lack of space.
+///
+/// A member that is temporarily unreachable makes this false, so it is queried again later. A lost
+/// member is ignored, because its replacement must make progress without it.
 fn is_dropped(range: &ArchivedRange, sides: &[Side], is_lost: impl Fn(u64) -> bool) -> bool {
     let (mut others, mut dropped) = (0, 0);
     for side in sides {
@@ -240,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_dropped_when_all_that_answer_say_so_and_they_are_most() {
+    fn range_is_dropped_when_a_responding_majority_all_dropped_it() {
         let range = ten_behind(10);
         let dropped = |others: &[Option<u64>]| {
             let side = |(peer, dropped_upto): (u64, &Option<u64>)| Side {
@@ -253,11 +272,11 @@ mod tests {
             is_dropped(&range, &sides, |peer| peer == 1)
         };
         assert!(dropped(&[Some(20), Some(30)]));
-        assert!(dropped(&[None, Some(20), Some(30)]), "one is dead");
-        assert!(!dropped(&[None, Some(20)]), "the other one may have it");
+        assert!(dropped(&[None, Some(20), Some(30)]), "the lost member is ignored");
+        assert!(!dropped(&[None, Some(20)]), "the unreachable member may still have the range");
         let silent = [Some(20), None, Some(30)];
-        assert!(!dropped(&silent), "the second one is asked again");
-        assert!(!dropped(&[Some(20), Some(10)]), "the second one keeps it");
+        assert!(!dropped(&silent), "the second member must be queried again");
+        assert!(!dropped(&[Some(20), Some(10)]), "the second member retains the range");
         assert!(!dropped(&[]));
     }
 }

@@ -1,8 +1,11 @@
-//! The writer of a cell's archive on one node.
-//! Promise: level-triggered: whatever is sealed in the state and not here is written; it alone says what was
-//! written; what is here is thrown away only where the state still has everything of that range, and is
-//! written again at once.
-//! Not here: what has left (`repair`), what may leave (`collect`), damage and old days (`upkeep`).
+//! Writes a cell's sealed conversations to the local archive.
+//!
+//! The writer is level-triggered: it writes whatever is sealed in the cell state and not yet
+//! archived, and it alone marks spans as written. It discards records only if the cell state still
+//! has the entire range, and then rewrites them immediately.
+//!
+//! See `anti_entropy` for ranges that were already evicted, `eviction` for deciding what to evict,
+//! and `maintenance` for scrubbing and retention.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,29 +21,30 @@ use super::agree::Held;
 use super::checked::Stretch;
 use super::record::record;
 
-/// How soon after an entry the state is looked at for what was sealed: a batch of many.
+/// Delay between applying a log entry and checking for sealed conversations, so that writes are
+/// batched.
 const WRITE_AFTER: Duration = Duration::from_millis(100);
-/// Pause after a write that failed, and between two times that everything is written anew: the second
+/// Delay before retrying a failed write, and the minimum interval between full rewrites. A rewrite
 /// reads back up to 10,000 conversations.
 const WRITE_AGAIN: Duration = Duration::from_secs(5);
 
-/// The task that writes.
+/// Background task that appends sealed conversations to the archive.
 pub(crate) struct Keeper {
     archive: CellArchive,
-    /// Where writing goes on: after this entry, or after what has left.
+    /// Writing resumes after this log index, or after the last evicted index if that is higher.
     after: u64,
     write_at: Option<Instant>,
-    /// When everything that is still in the state is written anew.
+    /// When the next rewrite of all sealed conversations in the cell state is due.
     anew_at: Option<Instant>,
     anew_last: Option<Instant>,
 }
 
-/// Why a batch was not written.
+/// Reason that a batch could not be written.
 #[derive(Debug, thiserror::Error)]
 enum WriteFault {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    #[error("conversation {0} was sealed and has no place in an archive")]
+    #[error("sealed conversation {0} cannot be converted to an archive record")]
     Unsealed(u64),
 }
 
@@ -55,7 +59,7 @@ impl Keeper {
         }
     }
 
-    /// Writes until the node stops.
+    /// Runs the writer until the node stops.
     pub(crate) async fn run(mut self) {
         let shared = self.archive.shared.clone();
         let mut applied = shared.view.applied();
@@ -82,10 +86,10 @@ impl Keeper {
         }
     }
 
-    /// Writes what is sealed in the state and not here.
+    /// Writes the next batch of sealed conversations and schedules another write if needed.
     async fn write(&mut self) {
         if !self.archive.takes_part() {
-            // Looked at again with the next entry, of which there is none for whoever has left.
+            // Check again after the next log entry. A node that has left the cell receives none.
             self.write_at = None;
             return;
         }
@@ -93,13 +97,13 @@ impl Keeper {
             Ok(true) => None,
             Ok(false) => Some(Instant::now()),
             Err(error) => {
-                tracing::warn!(%error, "ended conversations are not archived; it is tried again");
+                tracing::warn!(%error, "failed to archive ended conversations; will retry");
                 Some(Instant::now() + WRITE_AGAIN)
             }
         };
     }
 
-    /// Writes one batch; whether that was all.
+    /// Writes one batch. Returns true if nothing remains to be written.
     async fn write_batch(&mut self) -> Result<bool, WriteFault> {
         let shared = self.archive.shared.clone();
         let (sealed, applied, from) = shared.view.with(|cell, applied| {
@@ -110,8 +114,8 @@ impl Keeper {
             (sealed, applied, from)
         });
         let whole = sealed.len() < APPEND_RECORDS_MAX;
-        // What one entry sealed may lie across two batches: the last entry of a full one counts later.
-        // An entry seals at most half of a batch.
+        // The conversations sealed by one log entry may span two batches, so the last entry of a
+        // full batch is counted with the next batch. One entry seals at most half a batch.
         let upto = match sealed.last() {
             Some((last, _)) if !whole => last.0.saturating_sub(1),
             _ => applied.0,
@@ -157,7 +161,8 @@ impl Keeper {
             .await
     }
 
-    /// Writes once more everything that is still in the state: what is here and whole is passed over.
+    /// Rewrites all sealed conversations that are still in the cell state. Records that are already
+    /// stored intact are skipped.
     async fn write_anew(&mut self) {
         if !self.archive.takes_part() {
             return;
@@ -165,7 +170,7 @@ impl Keeper {
         let cell = self.archive.shared.cell.0;
         tracing::warn!(
             cell,
-            "what is sealed is compared with the archive and written anew where it differs"
+            "comparing sealed conversations with the archive and rewriting those that differ"
         );
         self.after = 0;
         let written = async {
@@ -173,16 +178,17 @@ impl Keeper {
             self.without_surplus().await
         };
         if let Err(error) = written.await {
-            tracing::warn!(cell, %error, "ended conversations are not archived; it is tried again");
+            tracing::warn!(cell, %error, "failed to archive ended conversations; will retry");
             self.write_at = Some(Instant::now() + WRITE_AGAIN);
             self.archive.write_anew();
         }
     }
 
-    /// Has give way what the state does not have beside what it has, and writes that again.
+    /// Discards and rewrites the range that has not been evicted yet if the archive has records
+    /// that the cell state does not.
     async fn without_surplus(&self) -> Result<(), WriteFault> {
         let shared = &self.archive.shared;
-        // A state that is being made anew says nothing of what it has not reached.
+        // A state that is being rebuilt is authoritative only up to its applied index.
         let (after, upto, sealed) = shared.view.with(|cell, applied| {
             let after = cell.state().meta().archive.upto;
             let upto = applied.min(LogIndex(self.after));
@@ -193,7 +199,7 @@ impl Keeper {
         let hashes = self.archive.hashes(sealed.clone()).await;
         let (store, cell) = (&shared.of.store, shared.cell.0);
         let Ok(chained) = store.chain(cell, after, upto, [0; 16]).await else {
-            // Not known, and nothing to throw anything away for.
+            // The contents are unknown, which is no reason to discard anything.
             return Ok(());
         };
         let found = Held {
@@ -207,9 +213,10 @@ impl Keeper {
             cell,
             after,
             upto,
-            "the archive holds what was never sealed: the range is written anew"
+            "the archive contains records that were never sealed; rewriting the range"
         );
-        // Until it is written again, nothing of it counts, whatever comes in between.
+        // Invalidate first, so that the range does not count as present if the rewrite is
+        // interrupted.
         shared.checked.lock().doubt();
         let from = Sealing {
             sealed: after.saturating_add(1),
@@ -223,8 +230,9 @@ impl Keeper {
 }
 
 impl CellArchive {
-    /// Appends, and has give way what is here under the same name with another content: what the
-    /// replicas agree on is being written. What was dropped for lack of room stays dropped.
+    /// Appends records to the local archive. A stored record with the same ID but different content
+    /// is discarded, because the new one is what the replicas agreed on. Records in ranges that
+    /// were dropped for lack of space are skipped.
     pub(super) async fn append(&self, mut batch: Vec<Record>) -> Result<(), ArchiveError> {
         let store = &self.shared.of.store;
         let dropped_upto = store.dropped_upto(self.shared.cell.0);
@@ -241,7 +249,7 @@ impl CellArchive {
                     tracing::warn!(
                         cell,
                         conversation,
-                        "the archive held another record; it gives way"
+                        "replacing a conflicting archive record"
                     );
                     store.discard(cell, ours.sealing(), ours.sealing()).await?;
                 }
@@ -251,13 +259,13 @@ impl CellArchive {
         store.append(batch).await
     }
 
-    /// Has the keeper write anew what is still in the state.
+    /// Signals the writer to rewrite all sealed conversations that are still in the cell state.
     pub(super) fn write_anew(&self) {
         self.shared.anew.notify_one();
     }
 }
 
-/// Resolves at a moment, if there is one.
+/// Sleeps until `moment`, or forever if it is `None`.
 async fn at(moment: Option<Instant>) {
     match moment {
         Some(moment) => sleep_until(moment).await,

@@ -1,7 +1,11 @@
-//! What this node keeps of cells that it has left, and what a member tells a node that has left its own.
-//! Promise: a copy goes once all members have checked what they keep and a majority of them really have it: not before,
-//! though the others have dropped it for lack of room or cannot read it; what the cell itself has forgotten goes.
-//! Not here: what is kept of cells in which this node takes part (`upkeep`).
+//! Garbage-collects the archives of cells that this node is no longer a member of.
+//!
+//! The local copy of a range is deleted only after all current members have verified their archives
+//! and a majority of them store the range. It is kept if the members have dropped the range for
+//! lack of space or cannot read it. Ranges that the cell has expired are deleted. This module also
+//! computes the report that a member sends to a former member.
+//!
+//! Retention for cells that this node is a member of is in `maintenance`.
 
 use domain::cell::archive::ArchivedRange;
 use domain::control::ControlParts;
@@ -14,12 +18,12 @@ use store::archive::Keep;
 use super::ask::ASK_WAIT;
 use super::{CellArchive, DAY_MS, NodeArchive};
 
-/// What an archive that has checked everything has for good.
+/// The part of a cell's history that a fully verified archive stores durably.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Held {
-    /// What left after this entry is all there.
+    /// Every evicted range after this log index is stored.
     after: u64,
-    /// What was sealed up to this entry is kept no longer by the cell.
+    /// The cell has expired all conversations sealed up to this log index.
     forgotten_upto: u64,
 }
 
@@ -33,8 +37,8 @@ impl From<Held> for ArchiveHeld {
 }
 
 impl CellArchive {
-    /// What is here for good; `None` as long as this archive has not checked everything that it keeps of what was sealed up
-    /// to an entry.
+    /// Returns what the local archive stores durably, or `None` until it has verified every
+    /// retained range up to log index `upto`.
     pub(super) fn held(&self, upto: u64) -> Option<Held> {
         if !self.standing(upto).complete {
             return None;
@@ -52,12 +56,12 @@ impl CellArchive {
     }
 }
 
-/// Where ranges begin that follow each other up to an entry.
+/// Returns the start of the contiguous `ranges` that end at `upto`, or `upto` if there are none.
 fn begin(ranges: &[ArchivedRange], upto: u64) -> u64 {
     ranges.first().map_or(upto, |first| first.after.0)
 }
 
-/// The entry after which every range is here.
+/// Returns the log index after which every range is stored locally.
 fn held_after(
     ranges: &[ArchivedRange],
     upto: u64,
@@ -68,7 +72,7 @@ fn held_after(
     begin(held, upto)
 }
 
-/// What is kept of a cell that this node has left, by the words of all its members.
+/// Computes what to retain of a cell that this node has left, given the reports of all its members.
 fn kept(cell: u32, words: Vec<Option<Held>>) -> Keep {
     let all = Keep {
         cell,
@@ -80,7 +84,8 @@ fn kept(cell: u32, words: Vec<Option<Held>>) -> Keep {
     };
     let mut held: Vec<u64> = words.iter().map(|held| held.after).collect();
     held.sort_unstable();
-    // With an odd number of members the one in the middle, else the one behind it: more than half have what is later.
+    // Take the median, or the upper median for an even count. More than half of the members store
+    // everything after it.
     let held_after = held[held.len() / 2];
     let forgotten = words.iter().map(|held| held.forgotten_upto).max();
     let forgotten_upto = forgotten.unwrap_or_default();
@@ -90,7 +95,8 @@ fn kept(cell: u32, words: Vec<Option<Held>>) -> Keep {
             ..all
         };
     }
-    // The others had no room for the rest. It gives way here like any other day.
+    // The members dropped the older ranges for lack of space. Keep them here, subject to the local
+    // size cap like any other day.
     Keep {
         after: forgotten_upto,
         before: Some(held_after),
@@ -100,7 +106,7 @@ fn kept(cell: u32, words: Vec<Option<Held>>) -> Keep {
 }
 
 impl NodeArchive {
-    /// What is kept of the cells that this node has left.
+    /// Returns the retention rules for the cells that this node has left.
     pub(super) async fn kept_of_left(&self) -> Vec<Keep> {
         let control = self.control.latest();
         let mut kept = Vec::new();
@@ -113,7 +119,8 @@ impl NodeArchive {
         kept
     }
 
-    /// All of a cell that was given up, for as long as days are kept.
+    /// Returns the retention rule for an abandoned cell: keep everything until the retention period
+    /// has passed.
     fn kept_of_given_up(&self, cell: u32, now_wall_ms: u64, gone_wall_ms: u64) -> Keep {
         let kept_ms = u64::from(self.options.archive_days) * DAY_MS;
         let is_over = now_wall_ms > gone_wall_ms.saturating_add(kept_ms);
@@ -125,7 +132,8 @@ impl NodeArchive {
         }
     }
 
-    /// `None` for a cell that is not known, or in which this node takes part.
+    /// Queries a cell's members and returns the retention rule for the local copy. Returns `None`
+    /// if the cell is unknown or this node is a member.
     async fn kept_by_members(&self, control: &ControlParts, id: u32) -> Option<Keep> {
         let cell = control.cells.get(&CellId(id))?;
         if takes_part(control, CellId(id), NodeId(self.node)) {
@@ -166,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_in_a_range_leaves_only_the_later_ones_held() {
+    fn only_ranges_after_a_gap_count_as_stored() {
         let ranges = [10, 20, 30].map(ten_behind);
         let without = |missing: u64| held_after(&ranges, 40, |range| range.after.0 != missing);
         assert_eq!([0, 10, 20, 30].map(without), [10, 20, 30, 40]);
@@ -174,19 +182,19 @@ mod tests {
     }
 
     #[test]
-    fn everything_goes_once_most_members_have_what_the_cell_keeps() {
+    fn copy_is_deleted_once_a_majority_stores_all_retained_ranges() {
         let gone = kept(1, vec![held(10), held(10), held(30)]);
         assert_eq!((gone.after, gone.before), (u64::MAX, None));
     }
 
     #[test]
-    fn what_most_members_have_dropped_stays_and_the_rest_goes() {
+    fn only_ranges_dropped_by_a_majority_are_kept() {
         let some = kept(1, vec![held(30), held(10), held(20)]);
         assert_eq!((some.after, some.before), (10, Some(20)));
     }
 
     #[test]
-    fn nothing_goes_while_a_member_is_silent_or_there_is_none() {
+    fn nothing_is_deleted_without_reports_from_all_members() {
         for words in [vec![held(10), None, held(10)], Vec::new()] {
             assert!(!kept(1, words).lets_go());
         }

@@ -1,8 +1,9 @@
-//! Mending a range from a peer.
-//! Promise: first the hashes of all its records are read from the peer and folded, and nothing here is
-//! touched unless that is what the cell agreed on; then what differs here gives way, and of what the peer
-//! sends only records with exactly those hashes are taken.
-//! Not here: which range is mended when (`repair`).
+//! Repairs an archive range from a single peer.
+//!
+//! The repair first reads all record hashes of the range from the peer. Nothing changes locally
+//! unless they match the digest that the cell agreed on. It then discards the local records that
+//! differ, and accepts only records from the peer that have exactly the expected hashes. The
+//! `anti_entropy` module schedules repairs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,53 +16,55 @@ use super::CellArchive;
 use super::checked::Folded;
 use super::record::of_bytes;
 
-/// One page of a peer's is waited for no longer.
+/// Timeout for fetching one page from a peer.
 const PAGE_WAIT: Duration = Duration::from_secs(5);
-/// Differences that one attempt mends, some 40 bytes each: 2.5 MiB. More are left to the next one.
+/// Maximum number of differences that one attempt repairs. At about 40 bytes each, they take 2.5
+/// MiB. The next attempt handles the rest.
 const DIFFERENCES_MAX: usize = 65_536;
 
-/// How far a range was mended.
+/// How much of a range was repaired.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Mended {
-    /// Everything that differed.
+    /// All differences were repaired.
     Wholly,
-    /// As much as one attempt takes.
+    /// The attempt reached its limit, and more differences remain.
     Partly,
-    /// Not to its end: it was dropped meanwhile for lack of room.
+    /// The repair stopped because the range was dropped for lack of space in the meantime.
     NotKept,
 }
 
-/// A page of a peer's hashes.
+/// One page of record hashes from a peer.
 pub(super) struct TheirPage {
     pub(super) hashes: Hashes,
-    /// The peer has let go everything that was asked for: what it lacks it will not write any more.
+    /// True if the peer has evicted the entire requested range, so it will not write any further
+    /// records of it.
     pub(super) current: bool,
-    /// For lack of room the peer has dropped what was sealed up to this entry.
+    /// The peer has dropped the records sealed up to this log index for lack of space.
     pub(super) dropped_upto: u64,
 }
 
-/// What is not here as it should be.
+/// Differences between the local archive and a peer's correct copy.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Differences {
-    /// Records that are wanted, with their hashes.
+    /// Records to fetch, with their expected hashes.
     wanted: BTreeMap<Sealing, Hash16>,
-    /// Stretches of records, first and last, that give way.
+    /// Runs of local records to discard, each given by its first and last position.
     surplus: Vec<(Sealing, Sealing)>,
-    /// There are more.
+    /// True if there are more differences than one attempt can hold.
     more: bool,
 }
 
-/// Hashes of both sides, walked together.
+/// State of an ordered comparison of local and peer hashes.
 struct Walk {
     digest: Hash16,
     count: u64,
     found: Differences,
-    /// The record before was surplus as well: its stretch goes on.
+    /// True if the previous record was also surplus, so that its run can be extended.
     in_surplus: bool,
 }
 
 impl Walk {
-    /// A walk that goes on behind a part that is whole.
+    /// Starts a comparison after the verified prefix `before`.
     fn new(before: Folded) -> Self {
         Self {
             digest: before.digest,
@@ -71,7 +74,7 @@ impl Walk {
         }
     }
 
-    /// Takes in the first record of one side, or of both where they stand at one place.
+    /// Processes the next record from one side, or from both if they have the same position.
     fn step(&mut self, theirs: Option<(Sealing, Hash16)>, ours: Option<Hashed>) {
         if let Some((at, hash)) = theirs {
             self.digest = chain_step(self.digest, hash);
@@ -80,7 +83,7 @@ impl Walk {
                 self.want(at, hash);
             }
         }
-        // A damaged one gives way by itself when the right one comes.
+        // A damaged record needs no discard, because appending the correct one replaces it.
         let differs = |ours: &Hashed| match theirs {
             Some((_, hash)) => ours.hash.is_some_and(|own| own != hash),
             None => true,
@@ -114,7 +117,7 @@ impl Walk {
 }
 
 impl CellArchive {
-    /// Mends a range from what one peer has of it, if that is what the cell agreed on.
+    /// Repairs a range from one peer. Fails if the peer's copy does not match the agreed digest.
     pub(super) async fn mend(&self, range: &ArchivedRange, peer: u64) -> Result<Mended, String> {
         let Differences {
             wanted,
@@ -135,8 +138,8 @@ impl CellArchive {
         })
     }
 
-    /// Takes records from a peer that has them, each by its hash. Whether it was done; it is not when the range was
-    /// dropped meanwhile for lack of room.
+    /// Fetches the `wanted` records from a peer, checks each against its hash and appends it.
+    /// Returns false if the range was dropped for lack of space in the meantime.
     pub(super) async fn take(
         &self,
         range: &ArchivedRange,
@@ -156,7 +159,7 @@ impl CellArchive {
                 is_wanted && wanted.remove(&at).is_some()
             });
             if wanted.len() == before || wanted.contains_key(&first) {
-                return Err("the peer does not give what it has the hash of".to_owned());
+                return Err("the peer did not send a record whose hash it listed".to_owned());
             }
             let appended = self.append(taken).await;
             appended.map_err(|error| error.to_string())?;
@@ -164,8 +167,8 @@ impl CellArchive {
         Ok(true)
     }
 
-    /// What differs here from what a peer has, which is what the cell agreed on: behind the part that was read
-    /// back with its hash.
+    /// Compares the local copy of a range with a peer's, starting after the verified prefix. Fails
+    /// if the peer's copy does not match the agreed digest.
     async fn compare(&self, range: &ArchivedRange, peer: u64) -> Result<Differences, String> {
         let before = self.shared.checked.lock().folded_upto(range);
         let mut walk = Walk::new(before);
@@ -176,7 +179,7 @@ impl CellArchive {
             while let Some(after) = their_next.filter(|_| theirs.is_empty()) {
                 let page = self.their_hashes(range, peer, after).await?.hashes;
                 if page.hashes.iter().any(|hashed| hashed.hash.is_none()) {
-                    return Err("the peer has damage in the range as well".to_owned());
+                    return Err("the peer's copy of the range is also damaged".to_owned());
                 }
                 their_next = page.next;
                 theirs.extend(page.hashes);
@@ -202,7 +205,7 @@ impl CellArchive {
         }
         match walk.digest == range.digest.0 && walk.count == range.count {
             true => Ok(walk.found),
-            false => Err("the peer has another range than was agreed on".to_owned()),
+            false => Err("the peer's copy of the range does not match the agreed digest".to_owned()),
         }
     }
 
@@ -229,7 +232,7 @@ impl CellArchive {
         });
         let answer = self.ask_peer(peer, request, PAGE_WAIT).await;
         let Some(forward_answer::Response::ArchiveHashes(page)) = answer else {
-            return Err("the peer does not answer".to_owned());
+            return Err("the peer did not respond".to_owned());
         };
         let next = Sealing {
             sealed: page.sealed,
@@ -258,7 +261,7 @@ impl CellArchive {
         });
         Ok(TheirPage {
             hashes: Hashes {
-                hashes: hashes.ok_or("the peer gives what is no page of the range")?,
+                hashes: hashes.ok_or("the peer sent an invalid page of hashes")?,
                 next: Some(next).filter(|next| page.more && *next > after),
             },
             current: page.current,
@@ -266,7 +269,7 @@ impl CellArchive {
         })
     }
 
-    /// Records from `first` on, as a peer gives them.
+    /// Fetches one page of records from a peer, starting at `first`.
     async fn page(
         &self,
         range: &ArchivedRange,
@@ -281,12 +284,12 @@ impl CellArchive {
         });
         let answer = self.ask_peer(peer, request, PAGE_WAIT).await;
         let Some(forward_answer::Response::ArchiveCopied(page)) = answer else {
-            return Err("the peer does not answer".to_owned());
+            return Err("the peer did not respond".to_owned());
         };
         let ours = |record: &Record| record.cell == self.shared.cell.0;
         let records: Option<Vec<Record>> = page.records.into_iter().map(of_bytes).collect();
         let records = records.filter(|records| records.iter().all(ours));
-        records.ok_or_else(|| "the peer gives what is no record of the cell".to_owned())
+        records.ok_or_else(|| "the peer sent an invalid record or one from another cell".to_owned())
     }
 }
 
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_damaged_is_wanted_and_what_differs_gives_way() {
+    fn missing_and_damaged_records_are_fetched_and_conflicting_ones_discarded() {
         let mut walk = Walk::new(Folded::none(0));
         walk.step(theirs(1, 1), ours(1, Some(1)));
         walk.step(theirs(2, 2), None);
@@ -326,12 +329,12 @@ mod tests {
         assert_eq!(
             (walk.digest, walk.count),
             (all, 4),
-            "theirs alone is folded"
+            "only the peer's hashes contribute to the digest"
         );
     }
 
     #[test]
-    fn neighbours_that_give_way_are_one_stretch_and_what_stays_parts_them() {
+    fn adjacent_surplus_records_form_one_run() {
         let mut walk = Walk::new(Folded::none(0));
         walk.step(None, ours(1, Some(1)));
         walk.step(theirs(2, 2), ours(2, Some(9)));

@@ -1,7 +1,11 @@
-//! A range put together from what each of several archives can still read of it.
-//! Promise: pure; records count as the agreed ones when their hashes fold to the agreed one; where some can be
-//! read nowhere, the rest is taken for what was sealed only as long as no archive says otherwise.
-//! Not here: asking the archives (`gather`), one archive that has all of it (`mend`).
+//! Reconstructs a range from the readable records of several archives.
+//!
+//! This module is pure. A set of records is accepted when its hashes chain to the digest that the
+//! cell agreed on. If some records are unreadable everywhere, the digest cannot be checked, and the
+//! remaining records are accepted only if no archive contradicts them.
+//!
+//! The `multi_peer_repair` module queries the archives. The `peer_repair` module handles the case
+//! where one peer has the whole range.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +14,21 @@ use store::archive::{Hash16, Sealing, chain_step};
 
 use super::checked::Folded;
 
-/// Places at which archives differ that one attempt takes in, some 120 bytes each: 7.5 MiB. More are left to
-/// the next one.
+/// Maximum number of differing positions that one attempt tracks. At about 120 bytes each, they
+/// take 7.5 MiB. The next attempt handles the rest.
 const PLACES_MAX: usize = 65_536;
-/// Lost conversations of one range that are known by name: 128 KiB. More are counted.
+/// Maximum number of lost conversations per range that are tracked by ID (128 KiB). Further ones
+/// are only counted.
 pub(super) const NAMES_MAX: usize = 8_192;
 
-/// What one archive says of one place.
+/// The status of one record position in one archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Word {
-    /// It knows of no record there.
+    /// The archive has no record at this position.
     Unknown,
-    /// It cannot read the one that it knows of.
+    /// The archive has a record at this position but cannot read it.
     Damaged,
-    /// It reads one with this hash.
+    /// The archive has a readable record with this hash.
     Reads(Hash16),
 }
 
@@ -36,72 +41,73 @@ impl Word {
     }
 }
 
-/// A place of which the archives do not all say the same.
+/// A record position on which the archives disagree.
 #[derive(Debug, Clone)]
 struct Place {
     at: Sealing,
     words: Vec<Word>,
 }
 
-/// What is to be done here so that everything is here that can be had.
+/// The changes that give the local archive every recoverable record.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// Records that are wanted, with their hashes, by the archive that reads them: its number among the words.
+    /// Records to fetch, with their hashes, keyed by the index of the archive that can read them.
     pub(super) wanted: BTreeMap<usize, BTreeMap<Sealing, Hash16>>,
-    /// Records that give way.
+    /// Local records to discard.
     pub(super) surplus: Vec<Sealing>,
-    /// There is more than one attempt takes.
+    /// True if there are more differences than one attempt can hold.
     pub(super) more: bool,
 }
 
 /// Records that no archive can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Losses {
-    /// Those of which an archive still knows the place.
+    /// Lost records whose position, including the conversation ID, is still known.
     pub(super) named: Vec<Sealing>,
-    /// How many more there are.
+    /// Number of further lost records, whose IDs are unknown.
     pub(super) nameless: u64,
 }
 
 impl Losses {
-    /// How many.
+    /// Returns the total number of lost records.
     pub(super) fn count(&self) -> u64 {
         self.named.len() as u64 + self.nameless
     }
 
-    /// Adds those of another part of the archive.
+    /// Adds the losses from another part of the archive.
     pub(super) fn join(&mut self, other: Self) {
         self.named.extend(other.named);
         self.nameless = self.nameless.saturating_add(other.nameless);
     }
 }
 
-/// What the archives come to together.
+/// Result of merging the archives' copies of a range.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Merged {
-    /// The records that were agreed on.
+    /// The merged records match the agreed digest.
     Whole(Plan),
-    /// Some are lost. No hash covers the others: each was read with its own, and no archive reads another one in its
-    /// place.
+    /// Some records are lost, so the digest cannot be checked. Each remaining record matched its
+    /// own hash, and no archive has a different record at its position.
     WithLosses(Plan, Losses),
-    /// They contradict each other, or what was agreed on.
+    /// The archives conflict with each other or with the agreed digest.
     Contradicts,
 }
 
-/// A way to read the words: one archive goes before the others.
+/// A candidate reconstruction of the range, in which one archive takes precedence over the others.
 #[derive(Debug)]
 struct Reading {
-    /// Its number among the words.
+    /// Index of the archive that takes precedence.
     first: usize,
-    /// What it does not know of is taken from the others: it may have lost it with its index.
+    /// If true, records that the preferred archive lacks are taken from the others, because it may
+    /// have lost them along with its index.
     filled: bool,
     digest: Hash16,
     count: u64,
-    /// A record is lost.
+    /// True if a record is lost.
     has_gap: bool,
 }
 
-/// What stands at a place by one way to read.
+/// What a candidate reconstruction selects for one position.
 enum Choice {
     Nothing,
     Lost,
@@ -133,7 +139,7 @@ impl Reading {
     }
 }
 
-/// The hash that most archives read at a place; of several the one of the first archive.
+/// Returns the hash that the most archives report for a position. The earliest archive wins a tie.
 fn most_read(words: &[Word]) -> Option<Hash16> {
     let votes = |hash: Hash16| {
         words
@@ -142,26 +148,27 @@ fn most_read(words: &[Word]) -> Option<Hash16> {
             .count()
     };
     let read = words.iter().filter_map(|word| word.hash());
-    // The last of equals wins, and the first archive is to.
+    // `max_by_key` returns the last maximum, so reverse the order to favor the first archive.
     read.rev().max_by_key(|hash| votes(*hash))
 }
 
-/// The walk over all places of a range, in order. The first word is of this node's own archive.
+/// Merges the archives' copies of a range, one position at a time in order. Archive 0 is the local
+/// one.
 #[derive(Debug)]
 pub(super) struct Merge {
     readings: Vec<Reading>,
     places: Vec<Place>,
     lost: Vec<Sealing>,
-    /// Places that an archive knows of.
+    /// Number of positions that at least one archive lists.
     known: u64,
-    /// Those of which one is read.
+    /// Number of positions that at least one archive can read.
     read: u64,
     contradicts: bool,
     more: bool,
 }
 
 impl Merge {
-    /// A walk over so many archives that goes on behind a part that is whole.
+    /// Starts a merge of `archives` archives after the verified prefix `before`.
     pub(super) fn new(archives: usize, before: Folded) -> Self {
         let reading = |(first, filled)| Reading {
             first,
@@ -182,7 +189,7 @@ impl Merge {
         }
     }
 
-    /// Takes in what each archive says of the next place that any of them knows of.
+    /// Processes the next position that any archive lists, given its status in each archive.
     pub(super) fn step(&mut self, at: Sealing, words: Vec<Word>) {
         self.readings.iter_mut().for_each(|one| one.step(&words));
         self.known += 1;
@@ -203,12 +210,13 @@ impl Merge {
         }
     }
 
-    /// Whether there are more places than the range has records: nothing that comes can change that.
+    /// Returns true if the archives list so many more positions than the range has records that the
+    /// merge cannot succeed.
     pub(super) fn is_too_long(&self, range: &ArchivedRange) -> bool {
         self.known > range.count.saturating_add(PLACES_MAX as u64)
     }
 
-    /// What it comes to.
+    /// Finishes the merge and returns its result.
     pub(super) fn end(self, range: &ArchivedRange) -> Merged {
         if let Some(reading) = self.readings.iter().find(|one| one.is(range)) {
             return Merged::Whole(self.plan(|words| reading.choose(words)));
@@ -217,7 +225,7 @@ impl Merge {
             return Merged::Contradicts;
         }
         let plan = self.plan(|words| match words.first() {
-            // What is here stays: nothing says that it is wrong.
+            // Keep the local record, because nothing indicates that it is wrong.
             Some(Word::Reads(hash)) => Choice::Record(*hash),
             _ => most_read(words).map_or(Choice::Lost, Choice::Record),
         });
@@ -266,7 +274,7 @@ mod tests {
         Reads([byte; 16])
     }
 
-    /// A range of records with these hashes.
+    /// Builds a range whose records have these hashes.
     fn of(bytes: &[u8]) -> ArchivedRange {
         let fold = |digest, byte: &u8| chain_step(digest, [*byte; 16]);
         ArchivedRange {
@@ -278,7 +286,7 @@ mod tests {
         }
     }
 
-    /// What archives come to that say this of the first place, the second and so on.
+    /// Merges three archives, given their statuses for each position in order.
     fn merged(range: &ArchivedRange, places: &[[Word; 3]]) -> Merged {
         let mut merge = Merge::new(3, Folded::none(0));
         for (words, sealed) in places.iter().zip(1..) {
@@ -299,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_in_each_archive_at_another_place_is_whole_together() {
+    fn archives_damaged_at_different_positions_merge_into_a_complete_range() {
         let places = [
             [Damaged, is(1), is(1)],
             [is(2), Damaged, is(2)],
@@ -307,52 +315,52 @@ mod tests {
             [Unknown, Damaged, is(4)],
         ];
         let Merged::Whole(plan) = merged(&of(&[1, 2, 3, 4]), &places) else {
-            panic!("it is whole");
+            panic!("expected a complete range");
         };
         assert_eq!(wanted(&plan), [(1, 1), (2, 4)]);
         assert_eq!(plan.surplus, []);
     }
 
     #[test]
-    fn one_archive_that_reads_something_else_is_told_by_the_hash_over_all() {
+    fn range_digest_identifies_the_archive_with_a_wrong_record() {
         let places = [
             [is(9), is(1), Damaged],
             [is(2), Damaged, is(2)],
             [is(8), Unknown, Unknown],
         ];
         let Merged::Whole(plan) = merged(&of(&[1, 2]), &places) else {
-            panic!("it is whole");
+            panic!("expected a complete range");
         };
         assert_eq!(wanted(&plan), [(1, 1)]);
-        assert_eq!(plan.surplus, [at(3)], "it was never sealed");
+        assert_eq!(plan.surplus, [at(3)], "the record was never sealed");
     }
 
     #[test]
-    fn what_no_archive_reads_is_named_and_the_rest_is_taken() {
+    fn unreadable_records_are_listed_and_the_rest_are_fetched() {
         let places = [
             [Damaged, is(1), Unknown],
             [Damaged, Unknown, Damaged],
             [is(3), is(3), is(3)],
         ];
         let Merged::WithLosses(plan, losses) = merged(&of(&[1, 2, 3]), &places) else {
-            panic!("one is lost");
+            panic!("expected one lost record");
         };
         assert_eq!(wanted(&plan), [(1, 1)]);
         assert_eq!((losses.named, losses.nameless), (vec![at(2)], 0));
     }
 
     #[test]
-    fn what_no_archive_knows_of_is_counted() {
+    fn records_unknown_to_every_archive_are_counted_as_lost() {
         let places = [[is(1), is(1), is(1)], [Damaged, Damaged, Damaged]];
         let Merged::WithLosses(_, losses) = merged(&of(&[1, 2, 3]), &places) else {
-            panic!("two are lost");
+            panic!("expected two lost records");
         };
         assert_eq!(losses.count(), 2);
         assert_eq!((losses.named, losses.nameless), (vec![at(2)], 1));
     }
 
     #[test]
-    fn archives_that_contradict_each_other_beside_a_loss_are_not_believed() {
+    fn conflicting_archives_are_rejected_when_the_digest_cannot_confirm_one() {
         let lost = [Damaged, Damaged, Damaged];
         let differ = [lost, [is(2), is(9), is(2)]];
         assert_eq!(merged(&of(&[1, 2]), &differ), Merged::Contradicts);
@@ -363,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_whole_goes_before() {
+    fn merge_continues_from_the_verified_prefix() {
         let whole = of(&[1, 2]);
         let before = Folded {
             upto: 1,

@@ -1,9 +1,15 @@
-//! The archives of the cells on this node: written from their states, compared, repaired and read.
-//! Promise: what a leader lets go is on the disks of a majority of the voters, on two sites where there
-//! are two, and was read back there; a range that is missing or damaged here is fetched from a peer, or from all
-//! of them together, and believed by its hash alone; what nobody can read is told as lost.
-//! Not here: files and indexes (`store`), when a conversation is sealed (`domain`), proposing that it
-//! leaves (`conversation`).
+//! Replicates, repairs and queries the archives of the cells on this node.
+//!
+//! On every replica, `writer` copies sealed conversations from the cell state to disk. On the
+//! leader, `eviction` determines when they can be removed from the state: a majority of the voters,
+//! in two sites if the cell spans several, must have written them and read them back. The
+//! `anti_entropy` task verifies evicted ranges. It fetches missing or damaged records from one
+//! peer, or from all peers combined, and trusts them only by their hashes. Records that no member
+//! can read are reported as lost. The `read`, `search` and `report` modules serve queries, and
+//! `maintenance` scrubs and prunes the files.
+//!
+//! Files and indexes are in the `storage` crate. The `acd` crate decides when a conversation is
+//! sealed, and the `actors` crate proposes evictions.
 
 mod agree;
 mod ask;
@@ -53,10 +59,11 @@ pub(crate) use ask::answer;
 pub(crate) use upkeep::Upkeep;
 
 const DAY_MS: u64 = 86_400_000;
-/// Lost conversations of a cell that a node names in its status; more are counted.
+/// Maximum number of lost conversations per cell that the node status lists by ID. Further ones are
+/// only counted.
 const LOST_SHOWN_MAX: usize = 16;
 
-/// The archive of this node, and the way to those of others.
+/// This node's archive store, with the handles needed to reach the archives of its peers.
 #[derive(Clone)]
 pub(crate) struct NodeArchive {
     pub(crate) env: Env,
@@ -65,34 +72,34 @@ pub(crate) struct NodeArchive {
     pub(crate) doors: Doors,
     pub(crate) control: StateWatch,
     pub(crate) options: ArchiveOptions,
-    /// The audit journal beside it, if one is kept.
+    /// The audit journal, if it is enabled.
     pub(crate) journal: Option<Journal>,
-    /// What the keeper saw last.
+    /// The most recent statistics collected by the maintenance task.
     pub(crate) looked: Arc<Mutex<Option<Looked>>>,
     pub(crate) stop: Stop,
 }
 
-/// How an archive was at a look.
+/// A point-in-time sample of the archive's statistics.
 #[derive(Debug, Clone)]
 pub(crate) struct Looked {
     status: ArchiveStatus,
-    /// Bytes above its cap that pruning spares.
+    /// Bytes above the size cap that are protected from pruning.
     over_bytes: u64,
 }
 
-/// What has ended in a cell and not left its state.
+/// Conversations of a cell that have ended but have not been evicted from its state yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Waiting {
-    /// Conversations.
+    /// Number of conversations.
     pub(crate) count: u64,
-    /// Their weight.
+    /// Their total size in bytes.
     pub(crate) bytes: u64,
 }
 
-/// Opens the archive below the data directory.
+/// Opens the archive in the data directory `dir`.
 ///
 /// # Errors
-/// When the disk fails or a newer program wrote it.
+/// Fails on a disk error, or if a newer version of Antiphon wrote the archive.
 pub(crate) async fn open(
     env: &Env,
     dir: &Path,
@@ -101,34 +108,36 @@ pub(crate) async fn open(
     let opened = Archive::open(env, &dir.join("archive"), env.indexes.clone(), options).await;
     let (archive, report) = opened.map_err(std::io::Error::other)?;
     for notice in &report.notices {
-        tracing::warn!(%notice, "the archive was put right");
+        tracing::warn!(%notice, "archive recovered from a fault");
     }
     Ok(archive)
 }
 
-/// The archive of one cell here, as all that use it see it.
+/// Shared handle to the local archive of one cell.
 #[derive(Clone)]
 pub(crate) struct CellArchive {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What the keeper of a cell's archive, its readers and its peers share.
+/// State shared by the background tasks, readers and peer request handlers of a cell's archive.
 pub(crate) struct Shared {
     pub(crate) of: NodeArchive,
     pub(crate) cell: CellId,
     pub(crate) view: View,
-    /// Why the replica is halted, if it is: its state stands still then.
+    /// The reason that the replica is halted, if it is. The state of a halted replica does not
+    /// advance.
     halted: watch::Receiver<Option<Arc<Halt>>>,
-    /// What is known to be here.
+    /// The ranges that are known to be stored locally.
     checked: Mutex<Checked>,
-    /// What is still in the state is to be written anew.
+    /// Signals the writer to rewrite the sealed conversations that are still in the cell state.
     anew: Notify,
-    /// What enough archives hold, while this node leads.
+    /// The range that a quorum has archived and that can be evicted. Set only while this node is
+    /// the leader.
     safe: watch::Sender<Option<Safe>>,
 }
 
 impl NodeArchive {
-    /// The same for tasks that end with `stop`.
+    /// Returns a clone whose tasks are canceled by `stop`.
     pub(crate) fn until(&self, stop: Stop) -> Self {
         Self {
             stop,
@@ -138,7 +147,8 @@ impl NodeArchive {
 }
 
 impl CellArchive {
-    /// Starts the tasks of a cell's archive, which end when `of` says so.
+    /// Starts the background tasks of a cell's archive. They run until the cancellation token of
+    /// `node_archive` fires.
     pub(crate) fn start(
         of: NodeArchive,
         cell: CellId,
@@ -157,8 +167,8 @@ impl CellArchive {
             }),
         };
         let group = group.clone();
-        archive.tend("archive keeper", |here| Keeper::new(here).run());
-        archive.tend("archive collector", move |here| {
+        archive.tend("archive writer", |here| Keeper::new(here).run());
+        archive.tend("archive eviction", move |here| {
             Collector::new(here, group.clone()).run()
         });
         archive.tend("archive repair", |here| Repair::new(here).run());
@@ -174,7 +184,7 @@ impl CellArchive {
         tend(&env.edge, stop.clone(), name, move || begin(here.clone()));
     }
 
-    /// What the cell's leader and its readers use.
+    /// Returns the archive handles that the cell's leader and readers use.
     pub(crate) fn for_cell(&self) -> conversation::Archives {
         conversation::Archives {
             kept: Arc::new(self.clone()),
@@ -182,12 +192,13 @@ impl CellArchive {
         }
     }
 
-    /// Whether everything that has left the state and is kept is here.
+    /// Returns true if the local archive has every evicted range that it should retain.
     pub(crate) fn is_complete(&self) -> bool {
         self.standing(0).complete
     }
 
-    /// What can be read in no member's archive: those that are known by name, at most some, and how many there are.
+    /// Returns the IDs of up to `LOST_SHOWN_MAX` conversations that no member can read, and the
+    /// total number of them.
     fn lost(&self) -> (Vec<ConversationId>, u64) {
         let losses = self.shared.checked.lock().losses();
         let named = losses.named.iter().map(|at| ConversationId {
@@ -197,7 +208,8 @@ impl CellArchive {
         (named.take(LOST_SHOWN_MAX).collect(), losses.count())
     }
 
-    /// Members that do not answer and may have what nobody else can read, by name.
+    /// Returns the names of unreachable members that may have the only readable copy of some
+    /// records.
     fn waits_for(&self) -> Vec<String> {
         let control = self.shared.of.control.latest();
         let awaited = self.shared.checked.lock().awaited().into_iter();
@@ -205,17 +217,17 @@ impl CellArchive {
         awaited.map(|node| node.name.to_string()).collect()
     }
 
-    /// Whether a conversation is known to be lost, or may be.
+    /// Returns true if a conversation is lost or may be lost.
     fn is_lost(&self, conversation: u64) -> bool {
         self.shared.checked.lock().is_lost(conversation)
     }
 
-    /// Everything that was sealed up to this entry was appended here.
+    /// Returns the log index up to which all sealed conversations have been appended locally.
     pub(crate) fn written_upto(&self) -> u64 {
         self.shared.checked.lock().written().upto
     }
 
-    /// What has ended and not left the state.
+    /// Returns the number and size of the conversations that have ended but have not been evicted.
     pub(crate) fn waiting(&self) -> Waiting {
         self.shared.view.with(|cell, _| {
             let ended = cell.state().ended();
@@ -226,25 +238,26 @@ impl CellArchive {
         })
     }
 
-    /// Whether this node's replica is halted.
+    /// Returns true if this node's replica is halted.
     fn is_halted(&self) -> bool {
         self.shared.halted.borrow().is_some()
     }
 
-    /// Something on disk was found damaged or lost: what has left is read back again, and what has not is
-    /// written again where it is not whole.
+    /// Reacts to damaged or missing data on disk. Evicted ranges are verified again, and
+    /// conversations that are still in the cell state are rewritten if they are not intact.
     pub(crate) fn doubt(&self) {
         self.shared.checked.lock().doubt();
         self.write_anew();
     }
 
-    /// Whether this node is a member of the cell or is to become one: what it has left is not kept up.
+    /// Returns true if this node is a member of the cell or is becoming one. The archive of a cell
+    /// that the node has left is not maintained.
     fn takes_part(&self) -> bool {
         let of = &self.shared.of;
         takes_part(&of.control.latest(), self.shared.cell, NodeId(of.node))
     }
 
-    /// The other members of the cell.
+    /// Returns the node IDs of the cell's other members.
     pub(crate) fn peers(&self) -> Vec<u64> {
         let control = self.shared.of.control.latest();
         let cell = control.cells.get(&self.shared.cell);
@@ -256,14 +269,15 @@ impl CellArchive {
 }
 
 impl NodeArchive {
-    /// Looks at the files and indexes, for whoever asks until the next look.
+    /// Samples the statistics of the files and indexes, and caches them for status requests.
     async fn look(&self, keeps: &[Keep]) {
         let status = self.store.status().await;
         let over_bytes = self.store.over_cap(keeps);
         *self.looked.lock() = Some(Looked { status, over_bytes });
     }
 
-    /// How the archive was at the last look; what the cells' states say is of now.
+    /// Returns the archive's status. Storage statistics come from the last sample, and values from
+    /// the cell states are current.
     pub(crate) fn view(&self, cells: &[CellArchive]) -> ArchiveView {
         let mut view = ArchiveView {
             keeps_days: self.options.archive_days,
@@ -288,18 +302,18 @@ impl NodeArchive {
         view
     }
 
-    /// Today in UTC days.
+    /// Returns the current UTC day, in days since the Unix epoch.
     fn today(&self) -> u32 {
         u32::try_from(self.env.clock.now_ms() / DAY_MS).unwrap_or(u32::MAX)
     }
 
-    /// The first day that archives keep.
+    /// Returns the oldest day within the retention period.
     fn keep_from(&self) -> u32 {
         self.today().saturating_sub(self.options.archive_days)
     }
 }
 
-/// A range of ten entries behind this one, for tests.
+/// Returns a test range that covers the ten log entries following `after`.
 #[cfg(test)]
 fn ten_behind(after: u64) -> domain::cell::archive::ArchivedRange {
     domain::cell::archive::ArchivedRange {

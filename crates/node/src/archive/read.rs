@@ -1,7 +1,11 @@
-//! Reading a conversation from the archive of a cell: here, or where a peer has what this node lacks.
-//! Promise: a conversation is said to be missing only by an archive that has checked everything up to where
-//! the asker knows things to have left; to be lost only when none that answers has it, and one asked them all.
-//! Not here: searching (`find`), who may read (`api`).
+//! Reads a conversation from a cell's archive, falling back to peers when the local archive lacks
+//! it.
+//!
+//! Only an archive that has verified everything up to the caller's last evicted index can report
+//! that a conversation does not exist. A conversation is reported as lost only if no responding
+//! archive has it and some member has already queried all the others for it.
+//!
+//! Searches are in `search`. Authorization is in the `api` crate.
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -11,22 +15,25 @@ use ports::{Archive, ArchiveError, ArchivePage, ArchiveQuery, GetReportResponse,
 use super::CellArchive;
 use super::repair::is_kept;
 
-/// How an archive stands to what has left the state.
+/// How much of the evicted history an archive covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Standing {
-    /// It has checked everything that it keeps of what has left.
+    /// True if the archive has verified every evicted range that it retains.
     pub(super) complete: bool,
-    /// It has dropped what was sealed up to this entry, for lack of room.
+    /// The archive has dropped the records sealed up to this log index for lack of space.
     pub(super) dropped_upto: u64,
 }
 
 impl Standing {
-    /// Whether a conversation that it does not have does not exist: one is sealed after it was opened.
+    /// Returns true if a miss in this archive means that the conversation is not archived anywhere.
+    /// A conversation is sealed after it is opened, so one opened at or after `dropped_upto` cannot
+    /// have been dropped.
     fn lacks_nothing_of(self, conversation: u64) -> bool {
         self.complete && self.dropped_upto <= conversation
     }
 
-    /// Complete before and after a look.
+    /// Combines the coverage sampled before and after a read. The result is complete only if both
+    /// were.
     pub(super) fn if_before(self, before: Self) -> Self {
         Self {
             complete: self.complete && before.complete,
@@ -36,8 +43,9 @@ impl Standing {
 }
 
 impl CellArchive {
-    /// How this archive stands to what had left the state at an index that the asker knows of, at this
-    /// moment. A replica that is halted or behind does not know what it lacks.
+    /// Returns the current coverage of the local archive for a caller that has seen evictions up to
+    /// log index `upto`. A halted or lagging replica is never complete, because it cannot know what
+    /// it is missing.
     pub(super) fn standing(&self, upto: u64) -> Standing {
         let dropped_upto = self.shared.of.store.dropped_upto(self.shared.cell.0);
         let whole = self.shared.view.with(|cell, _| {
@@ -71,12 +79,14 @@ impl Archive for CellArchive {
         let reason = match found {
             Ok(Some(record)) => return Ok(Some(record.blob)),
             Ok(None) if !lost && ours.lacks_nothing_of(conversation) => return Ok(None),
-            Ok(None) => "this node does not have everything".to_owned(),
+            Ok(None) => "this node's archive is incomplete".to_owned(),
             Err(error) => error.to_string(),
         };
-        // What was dropped everywhere for lack of room is nowhere.
+        // If every archive is complete and none has the record, it was dropped everywhere and
+        // counts as not found.
         let mut everywhere = ours.complete;
-        // A replica that has gone astray may have another record: one that has checked all goes before.
+        // A diverged replica may have a different record, so prefer one from a fully verified
+        // archive.
         let mut unsure = None;
         let request = forward_call::Request::ArchiveGet(ArchiveGetRequest { conversation, upto });
         let mut asked = self.ask_peers(&request);
@@ -126,13 +136,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_dropped_for_lack_of_room_is_not_said_to_be_nowhere() {
+    fn miss_in_a_dropped_range_is_not_authoritative() {
         let of = |complete, dropped_upto| Standing {
             complete,
             dropped_upto,
         };
         assert!(of(true, 0).lacks_nothing_of(5));
-        assert!(of(true, 5).lacks_nothing_of(5), "it was sealed later");
+        assert!(of(true, 5).lacks_nothing_of(5), "the conversation was sealed after the dropped range");
         assert!(!of(true, 6).lacks_nothing_of(5));
         assert!(!of(false, 0).lacks_nothing_of(5));
     }

@@ -1,7 +1,7 @@
-//! A sealed conversation as a record of the archive.
-//! Promise: everything that is indexed is read from the record's own bytes, so that a copy from a peer
-//! has the same indexes.
-//! Not here: the bytes themselves (`wire`).
+//! Converts a sealed conversation into an archive record.
+//!
+//! Every indexed value is derived from the record's own bytes, so a copy fetched from a peer gets
+//! the same index entries. Serialization is in the `codec` crate.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +12,14 @@ use store::archive::{
     Dimension, Facts, Hash16, LABELS_MAX, Label, NAME_BYTES_MAX, Record, blob_hash,
 };
 
-/// The record of a sealed conversation; `None` for one that is not sealed.
+/// Builds the archive record of a conversation. Returns `None` if the conversation is not sealed.
 pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Record> {
     let Phase::Closed(closed) = &conversation.phase else {
         return None;
     };
     let (came, wait_ms) = conversation.last_line();
-    // Who was answered there and left later, as after the agent was lost, was not given up on: as in the queue's counters.
+    // A customer who was answered in this queue and left later, for example after the agent
+    // disconnected, does not count as abandoned. This matches the queue's counters.
     let abandoned = wait_ms.is_none() && matches!(closed.how, Ending::Abandoned { .. });
     let is_short = matches!(closed.how, Ending::Abandoned { short: true });
     let waited_ms = conversation.left_at(closed.at).since_ms(came);
@@ -47,7 +48,7 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Record>
     })
 }
 
-/// Under which names a conversation counts. What is too long for a name is cut.
+/// Returns the labels that reports group this conversation by. Overlong names are truncated.
 fn labels(conversation: &Conversation) -> Vec<Label> {
     let handle_ms = conversation.handled_ms;
     let mut labels = vec![
@@ -60,7 +61,7 @@ fn labels(conversation: &Conversation) -> Vec<Label> {
     labels.extend(topics.map(|topic| Label::new(Dimension::Topic, cut(topic), handle_ms)));
     let known = conversation.attributes.iter();
     let known = known.map(|known| format!("{}={}", known.name, known.value));
-    // Who said the same twice has said it once.
+    // Count duplicate attributes only once.
     let known: BTreeSet<String> = known.map(|known| cut(&known).to_owned()).collect();
     let known = known.into_iter();
     labels.extend(known.map(|known| Label::new(Dimension::Attribute, known, handle_ms)));
@@ -71,17 +72,18 @@ fn labels(conversation: &Conversation) -> Vec<Label> {
     labels
 }
 
-/// As much of a name as an archive keeps.
+/// Truncates a name to the archive's maximum length, at a character boundary.
 fn cut(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-/// The hash that the record of a conversation has in every archive.
+/// Returns the hash of a conversation's archive record, which is the same on every replica.
 pub(super) fn hash_of(conversation: &Conversation) -> Hash16 {
     blob_hash(&wire::archive::encode(conversation))
 }
 
-/// The record that a peer's bytes make.
+/// Decodes a record received from a peer. Returns `None` if the bytes are not a sealed
+/// conversation.
 pub(super) fn of_bytes(blob: Bytes) -> Option<Record> {
     let conversation = wire::archive::decode(&blob).ok()?;
     record(&conversation, blob)

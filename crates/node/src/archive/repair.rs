@@ -1,9 +1,12 @@
-//! What has left the state and must be here: read back, and mended from a peer where it is not.
-//! Promise: a range counts as here only while its hash, read back from disk, is the one that the cell
-//! agreed on, or everything of it that any member can read; what could not be read is neither whole nor wrong; a
-//! range that cannot be mended keeps none of the others waiting, is tried again more and more seldom, and mending
-//! keeps nothing from leaving.
-//! Not here: how a range is mended (`mend`, `gather`), what has not left yet (`keep`).
+//! Anti-entropy for the archive: verifies evicted ranges and repairs them from peers.
+//!
+//! A range counts as present only if its digest, read back from disk, matches the one that the cell
+//! agreed on, or if it has every record that any member can read. A range that could not be read is
+//! treated as unknown, not as corrupt. A failed repair is retried with exponential backoff and does
+//! not delay other ranges. Repairs never block eviction.
+//!
+//! The repair algorithms are in `peer_repair` and `multi_peer_repair`. The `writer` module handles
+//! conversations that have not been evicted yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,25 +20,27 @@ use super::checked::Folded;
 use super::gather::Gathered;
 use super::mend::Mended;
 
-/// How often it is looked whether ranges have grown.
+/// Interval between checks for new or extended ranges.
 const ROUND: Duration = Duration::from_millis(500);
-/// Pause after an attempt at a range that failed everywhere. Each further one doubles it, because each may read the
-/// day's conversations at every member; a member that comes back is waited for no longer than the longest.
+/// Initial backoff after a repair failed with every peer. It doubles after each failure, because an
+/// attempt may read a whole day of conversations on every member. `RETRY_BACKOFF_MAX` bounds the
+/// delay after a member comes back.
 const AGAIN: Duration = Duration::from_secs(5);
 const AGAIN_MAX: Duration = Duration::from_secs(40);
-/// How often it is looked whether what was lost has come back: with a node that was started on an older copy.
+/// Interval between checks for whether lost records have reappeared, for example on a node that was
+/// restored from an older copy.
 const LOST_AGAIN: Duration = Duration::from_secs(600);
 
-/// The task that looks and mends.
+/// Background task that verifies and repairs a cell's archive.
 pub(crate) struct Repair {
     archive: CellArchive,
-    /// By the beginning of a range: when it is tried again.
+    /// Retry backoff for each failed range, keyed by the start of the range.
     pauses: BTreeMap<u64, Pause>,
-    /// The same: when it is looked for what was lost.
+    /// When to look for lost records again, keyed by the start of the range.
     lost_at: BTreeMap<u64, Instant>,
 }
 
-/// Between two attempts at a range.
+/// Backoff between two attempts to repair a range.
 #[derive(Debug, Clone, Copy)]
 struct Pause {
     until: Instant,
@@ -43,7 +48,7 @@ struct Pause {
 }
 
 impl Pause {
-    /// The one after an attempt that failed.
+    /// Returns the backoff to use after a failed attempt, given the previous one.
     fn after(before: Option<&Self>) -> Self {
         let doubled = before.map_or(AGAIN, |before| before.lasts * 2);
         let lasts = doubled.min(AGAIN_MAX);
@@ -54,14 +59,14 @@ impl Pause {
     }
 }
 
-/// How a range is here.
+/// Result of verifying the local copy of a range.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Look {
-    /// With the agreed hash.
+    /// The range matches the agreed digest.
     Whole,
-    /// With another one, or with a record that is damaged.
+    /// The range has a different digest or contains a damaged record.
     Differs,
-    /// It cannot be said at present.
+    /// The range cannot be read right now.
     Unknown,
 }
 
@@ -74,7 +79,7 @@ impl Repair {
         }
     }
 
-    /// Looks and mends until the node stops.
+    /// Verifies and repairs ranges until the node stops.
     pub(crate) async fn run(mut self) {
         let stop = self.archive.shared.of.stop.clone();
         while stop.unless(sleep(ROUND)).await.is_some() && stop.unless(self.round()).await.is_some()
@@ -82,8 +87,8 @@ impl Repair {
         }
     }
 
-    /// Looks once at every range that has not been looked at to its end, and now and then for what was lost, the
-    /// oldest first.
+    /// Makes one pass over the retained ranges, oldest first. Verifies those that are not fully
+    /// verified, and looks for lost records when that is due.
     pub(crate) async fn round(&mut self) {
         if !self.archive.takes_part() {
             return;
@@ -106,7 +111,7 @@ impl Repair {
         }
     }
 
-    /// Puts a range right, unless it was tried just now.
+    /// Verifies and repairs a range unless it is still in backoff.
     async fn try_again(&mut self, range: &ArchivedRange) {
         let after = range.after.0;
         let before = self.pauses.get(&after);
@@ -122,7 +127,7 @@ impl Repair {
         }
     }
 
-    /// Asks everybody once more for a range of which something was lost.
+    /// Queries all members again for a range with lost records, if the recheck is due.
     async fn look_for_lost(&mut self, range: &ArchivedRange) {
         let now = Instant::now();
         let due = self.lost_at.entry(range.after.0);
@@ -134,7 +139,8 @@ impl Repair {
         self.gather_all(range, Folded::none(range.after.0)).await;
     }
 
-    /// Whether it was whole, or is now, or has at least got on, or is kept no longer.
+    /// Verifies a range and repairs it if needed. Returns true if the range is intact, the repair
+    /// made progress, or the range is no longer retained.
     async fn put_right(&self, range: &ArchivedRange) -> bool {
         if !self.archive.keeps(range) {
             return true;
@@ -150,27 +156,28 @@ impl Repair {
             after = range.after.0,
             upto = range.upto.0,
             conversations = range.count,
-            "a range of the archive is missing or damaged here; it is mended from a peer"
+            "archive range is missing or damaged on this node; repairing it from a peer"
         );
         for peer in self.archive.peers() {
             match self.archive.mend(range, peer).await {
                 Ok(Mended::Partly | Mended::NotKept) => return true,
                 Ok(Mended::Wholly) if self.archive.look(range).await == Look::Whole => {
-                    tracing::info!(cell, peer, "the range of the archive is whole again");
+                    tracing::info!(cell, peer, "archive range repaired");
                     return true;
                 }
                 Ok(Mended::Wholly) => {
                     self.archive.shared.checked.lock().forget(range);
-                    tracing::warn!(cell, peer, "the range is not whole after it was mended");
+                    tracing::warn!(cell, peer, "archive range still fails verification after repair");
                 }
-                Err(reason) => tracing::warn!(cell, peer, reason, "the range was not mended"),
+                Err(reason) => tracing::warn!(cell, peer, reason, "failed to repair an archive range from a peer"),
             }
         }
         let before = self.archive.shared.checked.lock().folded_upto(range);
         self.gather_all(range, before).await
     }
 
-    /// Mends a range, behind a part of it, from all members together. Whether it got on.
+    /// Repairs the part of a range after `before` from all members combined. Returns true if it
+    /// made progress.
     async fn gather_all(&self, range: &ArchivedRange, before: Folded) -> bool {
         let (archive, cell) = (&self.archive, self.archive.shared.cell.0);
         let doubts = archive.shared.checked.lock().doubts();
@@ -184,7 +191,7 @@ impl Repair {
                 if whole {
                     tracing::info!(
                         cell,
-                        "the range of the archive is whole again, from all members"
+                        "archive range repaired from all members combined"
                     );
                 }
                 whole
@@ -199,12 +206,12 @@ impl Repair {
                     after,
                     upto,
                     count,
-                    "conversations of the archive are lost: no member can read them"
+                    "archived conversations are lost: no member can read them"
                 );
                 true
             }
             Err(reason) => {
-                tracing::warn!(cell, reason, "the range cannot be mended from all together");
+                tracing::warn!(cell, reason, "failed to repair an archive range from all members combined");
                 false
             }
         }
@@ -212,22 +219,24 @@ impl Repair {
 }
 
 impl CellArchive {
-    /// The ranges of which everything must be here: those that the cell keeps and that this node did not
-    /// drop for lack of room, in part or wholly.
+    /// Returns the ranges that this node must store in full: those that the cell retains and that
+    /// this node has not partly or fully dropped for lack of space.
     pub(super) fn kept_ranges(&self) -> Vec<ArchivedRange> {
         let dropped_upto = self.shared.of.store.dropped_upto(self.shared.cell.0);
         kept(self.record().ranges, dropped_upto)
     }
 
-    /// Whether a range is kept at this moment: while it is mended, the archive may have dropped it for lack of
-    /// room, or the cell may have forgotten its day.
+    /// Returns true if the range is still retained. During a repair, the archive may drop it for
+    /// lack of space or the cell may expire it.
     pub(super) fn keeps(&self, range: &ArchivedRange) -> bool {
         let mut kept = self.kept_ranges().into_iter();
         kept.any(|kept| kept.after == range.after)
     }
 
-    /// Reads a range back; what was read back before is not read again, nor compared with a peer's: a day may
-    /// hold hundreds of thousands of conversations, and what is missing is mostly its end.
+    /// Reads a range back from disk and checks its digest.
+    ///
+    /// The verified prefix is neither read again nor compared with a peer. A day can have hundreds
+    /// of thousands of conversations, and missing ones are usually at its end.
     pub(super) async fn look(&self, range: &ArchivedRange) -> Look {
         let (doubts, before) = {
             let checked = self.shared.checked.lock();
@@ -250,20 +259,20 @@ impl CellArchive {
             Ok(chained) if chained.digest == range.digest.0 => Look::Whole,
             Ok(_) | Err(ChainError::Missing { .. }) => Look::Differs,
             Err(ChainError::Archive(error)) => {
-                tracing::debug!(cell, %error, "a range of the archive cannot be read back at present");
+                tracing::debug!(cell, %error, "archive range is temporarily unreadable");
                 Look::Unknown
             }
         }
     }
 }
 
-/// The ranges of which nothing was dropped for lack of room.
+/// Filters out the ranges that were partly or fully dropped for lack of space.
 fn kept(mut ranges: Vec<ArchivedRange>, dropped_upto: u64) -> Vec<ArchivedRange> {
     ranges.retain(|range| is_kept(range, dropped_upto));
     ranges
 }
 
-/// Whether nothing of a range was dropped for lack of room.
+/// Returns true if no part of the range was dropped for lack of space.
 pub(super) fn is_kept(range: &ArchivedRange, dropped_upto: u64) -> bool {
     range.after.0 >= dropped_upto
 }
@@ -274,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_of_which_something_was_dropped_is_not_fetched_again() {
+    fn partly_dropped_range_is_not_fetched_again() {
         let begins = |dropped_upto| {
             let ranges = kept([0, 10, 20].map(ten_behind).to_vec(), dropped_upto);
             let begins: Vec<u64> = ranges.iter().map(|range| range.after.0).collect();
@@ -282,6 +291,6 @@ mod tests {
         };
         assert_eq!(begins(0), [0, 10, 20]);
         assert_eq!(begins(10), [10, 20]);
-        assert_eq!(begins(11), [20], "the second one is here in part");
+        assert_eq!(begins(11), [20], "the second range was partly dropped");
     }
 }

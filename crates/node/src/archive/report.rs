@@ -1,6 +1,8 @@
-//! What ended in a cell on days that were, summed up by queue, site, agent, channel, topic or attribute.
-//! Promise: sums are given only by an archive that has checked everything that has left.
-//! Not here: how a day's sums are kept (`store`), figures of now (`api`).
+//! Historical reports: a cell's ended conversations aggregated by queue, site, agent, channel,
+//! topic or attribute.
+//!
+//! Only an archive that has verified all evicted ranges can serve a report. The `storage` crate
+//! stores the daily aggregates, and the `api` crate serves real-time statistics.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,8 @@ use store::archive::{Dimension, Figures, WITHIN_S};
 use super::{CellArchive, DAY_MS};
 
 impl CellArchive {
-    /// From this archive where it has everything, else from a peer that has.
+    /// Builds a report from the local archive if it is complete, or else from a peer with a
+    /// complete archive.
     pub(super) async fn sum_up(
         &self,
         query: ReportQuery,
@@ -21,7 +24,7 @@ impl CellArchive {
         let upto = self.left_upto().0;
         let reason = match self.sum_up_here(&query, upto).await {
             Ok(sums) if sums.complete => return Ok(told(sums)),
-            Ok(_) => "this node does not have everything".to_owned(),
+            Ok(_) => "this node's archive is incomplete".to_owned(),
             Err(error) => error.to_string(),
         };
         let request = forward_call::Request::ArchiveReport(ArchiveReportRequest {
@@ -42,7 +45,7 @@ impl CellArchive {
         Err(ArchiveError::Unreachable { reason })
     }
 
-    /// As this archive has it.
+    /// Builds a report from the local archive.
     pub(super) async fn sum_up_here(
         &self,
         query: &ReportQuery,
@@ -75,7 +78,7 @@ fn told(sums: ArchiveReport) -> GetReportResponse {
     }
 }
 
-/// The query that a peer asks.
+/// Converts a peer's request into a report query.
 pub(super) fn query(asked: &ArchiveReportRequest) -> ReportQuery {
     ReportQuery {
         by: asked.by(),
@@ -84,7 +87,8 @@ pub(super) fn query(asked: &ArchiveReportRequest) -> ReportQuery {
     }
 }
 
-/// The days of one name, the latest first, or all names with their days together.
+/// Builds the report rows. With a `name`, returns one row per day for that name, newest first.
+/// Otherwise, returns one row per name, summed over all days.
 fn rows(figures: BTreeMap<(u32, String), Figures>, name: Option<&str>) -> Vec<ReportRow> {
     if let Some(name) = name {
         let of_name = figures.into_iter().rev().filter(|((_, of), _)| of == name);
@@ -136,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_name_is_told_by_day_and_all_by_name() {
+    fn rows_are_per_day_for_one_name_and_per_name_otherwise() {
         let of = |closed| Figures {
             closed,
             ..Figures::default()

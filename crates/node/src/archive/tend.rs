@@ -1,7 +1,8 @@
-//! The tasks of archives, which must not end before the node does.
-//! Promise: one that panics begins anew after a pause, from what the cells' states and the disk say: what it held itself
-//! is dropped.
-//! Not here: what the tasks do (`keep`, `collect`, `repair`, `upkeep`).
+//! Supervises the archive's background tasks, which must run as long as the node does.
+//!
+//! A task that panics is restarted after a delay. It loses its in-memory state and resumes from the
+//! cell states and the disk. The tasks are in `writer`, `eviction`, `anti_entropy` and
+//! `maintenance`.
 
 use std::future::Future;
 use std::time::Duration;
@@ -9,10 +10,10 @@ use std::time::Duration;
 use runtime::{Lane, Stop, supervise};
 use tokio::time::sleep;
 
-/// Pause before a task that panicked begins anew: what it stumbled over may still be there.
+/// Delay before restarting a task that panicked, because the cause may still be present.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Runs the task that `begin` makes until `stop`.
+/// Spawns the task that `make_task` creates, and restarts it after each panic until `stop` fires.
 pub(super) fn tend<B, F>(lane: &Lane, stop: Stop, name: &'static str, begin: B)
 where
     B: Fn() -> F + Clone + Send + 'static,
@@ -49,14 +50,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_task_that_panics_begins_anew_after_a_pause_until_it_is_stopped() {
+    async fn panicking_task_restarts_after_a_delay_until_stopped() {
         let (lane, stop) = (runtime::memory::env(1).edge, StopSource::new());
         let (began, mut begins) = mpsc::channel(1);
         tend(&lane, stop.token(), "broken", move || {
             let began = began.clone();
             async move {
-                began.send(()).await.expect("somebody listens");
-                panic!("out of order");
+                began.send(()).await.expect("the receiver should be open");
+                panic!("deliberate test panic");
             }
         });
         let start = Instant::now();
@@ -66,6 +67,6 @@ mod tests {
         }
         stop.stop();
         let ended = timeout(AGAIN * 2, begins.recv()).await;
-        assert_eq!(ended, Ok(None), "nobody is left to begin it");
+        assert_eq!(ended, Ok(None), "the task must not restart after the stop");
     }
 }

@@ -1,8 +1,10 @@
-//! What a node's archive needs as a whole: reading back what lies on disk, dropping old days, and passing on
-//! what the store found damaged to the cells whose it is.
-//! Promise: one task per node; each finding reaches the cell that it concerns; what is kept is what the
-//! cells agreed on, never what a clock says.
-//! Not here: mending (`repair`, `keep`), what is kept of cells that this node has left (`left`).
+//! Node-wide archive maintenance: scrubs files, prunes old days, and notifies cells of damage that
+//! the store detected.
+//!
+//! One task runs per node, and every damage notice reaches the affected cell. Retention follows
+//! what each cell agreed on, never the local clock.
+//!
+//! See `anti_entropy` and `writer` for repair, and `orphan_gc` for cells that this node has left.
 
 use std::time::Duration;
 
@@ -13,32 +15,33 @@ use tokio::time::{Instant, sleep};
 use super::tend::tend;
 use super::{CellArchive, NodeArchive};
 
-/// How often findings are passed on.
+/// Interval at which the store's damage notices are dispatched to the cells.
 const ROUND: Duration = Duration::from_millis(500);
-/// How often old days are dropped.
+/// Interval at which old days are pruned.
 const PRUNE_EVERY: Duration = Duration::from_secs(600);
-/// How often what lies on disk is read back, and how much of it: 360 MiB an hour. As often the audit journal
-/// is swept: it leaves room for what others write in between.
+/// Interval between scrub steps. Each step reads `SCRUB_BYTES`, which adds up to 360 MiB per hour.
+/// The audit journal is swept at the same interval, and leaves enough free space for other writes
+/// in between.
 const SCRUB_EVERY: Duration = Duration::from_secs(10);
 const SCRUB_BYTES: u64 = 1 << 20;
 
-/// The task.
+/// The node's archive maintenance task.
 pub(crate) struct Upkeep<C> {
     of: NodeArchive,
-    /// The cells that have a replica here.
+    /// Returns the archives of the cells that have a replica on this node.
     cells: C,
-    /// What is kept of cells that this node has left, as it was at the last pruning.
+    /// Retention rules for the cells that this node has left, as of the last pruning pass.
     left: Vec<Keep>,
     prune_at: Instant,
     scrub_at: Instant,
 }
 
 impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> Upkeep<C> {
-    /// Starts the task, which goes on until the node stops.
+    /// Starts the maintenance task, which runs until the node stops.
     pub(crate) fn start(of: NodeArchive, cells: C) {
         let (lane, stop) = (of.env.edge.clone(), of.stop.clone());
         let begin = move || Self::new(of.clone(), cells.clone()).run();
-        tend(&lane, stop, "archive upkeep", begin);
+        tend(&lane, stop, "archive maintenance", begin);
     }
 
     fn new(of: NodeArchive, cells: C) -> Self {
@@ -70,27 +73,27 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> Upkeep<C> {
             self.of.look(&self.keeps()).await;
             self.sweep_journal().await;
             if let Err(error) = self.of.store.scrub_step(SCRUB_BYTES).await {
-                tracing::debug!(%error, "the archive was not read back");
+                tracing::debug!(%error, "archive scrub step failed");
             }
         }
         for notice in self.of.store.notices() {
-            tracing::warn!(%notice, "the archive was put right");
+            tracing::warn!(%notice, "archive recovered from a fault");
             self.pass_on(&notice);
         }
     }
 
-    /// The audit journal keeps its bounds, and whoever asks for the status sees what it holds.
+    /// Enforces the audit journal's limits and refreshes its statistics for the node status.
     async fn sweep_journal(&self) {
         let Some(journal) = &self.of.journal else {
             return;
         };
         let swept = journal.sweep().await;
         if let Err(error) = swept.map(drop).and(journal.look().await) {
-            tracing::debug!(%error, "the audit journal was not swept; it is tried again");
+            tracing::debug!(%error, "failed to sweep the audit journal; will retry");
         }
     }
 
-    /// What is kept of each cell, as far as that is known: one that has not started yet is not named.
+    /// Returns the retention rule of each cell. Cells that have not started yet are omitted.
     fn keeps(&self) -> Vec<Keep> {
         let mut keeps = self.left.clone();
         for archive in (self.cells)() {
@@ -105,7 +108,8 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> Upkeep<C> {
     async fn prune(&mut self) {
         self.left = self.of.kept_of_left().await;
         let pruned = self.of.store.prune(self.keeps()).await;
-        // A node that comes back to a cell must not count as one that has everything.
+        // If the node later rejoins a cell whose records it pruned, its archive must not count as
+        // complete.
         let gone = |archive: &CellArchive| {
             let mut left = self.left.iter();
             left.any(|left| left.cell == archive.shared.cell.0 && left.lets_go())
@@ -116,16 +120,16 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> Upkeep<C> {
             Ok(pruned) if pruned.files > 0 => tracing::info!(
                 files = pruned.files,
                 bytes = pruned.bytes,
-                "what is kept no longer was dropped from the archive"
+                "pruned expired archive files"
             ),
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "old files of the archive were not dropped"),
+            Err(error) => tracing::warn!(%error, "failed to prune old archive files"),
         }
     }
 
     fn pass_on(&self, notice: &ArchiveNotice) {
         let concerned = match notice {
-            // Nothing was lost that had been acknowledged.
+            // No acknowledged record was lost.
             ArchiveNotice::TornTailCut { .. } => return,
             ArchiveNotice::Damaged(damage) => cell_of(damage),
             ArchiveNotice::IndexSetAside { .. } => None,
@@ -138,8 +142,8 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> Upkeep<C> {
     }
 }
 
-/// What of a cell is kept: what its state remembers, by no clock of this node. The newest range, and what
-/// has not left yet, are never dropped for lack of room.
+/// Returns a cell's retention rule, based on its replicated state and not on the local clock. The
+/// newest range and records that have not been evicted yet are never dropped for lack of space.
 fn keep(archive: &CellArchive) -> Keep {
     let record = archive.record();
     let begins = |range: Option<&ArchivedRange>| range.map_or(record.upto.0, |range| range.after.0);
@@ -152,7 +156,7 @@ fn keep(archive: &CellArchive) -> Keep {
     }
 }
 
-/// The cell whose file is damaged: its directory's name.
+/// Returns the ID of the cell that a damaged file belongs to, which is the name of its directory.
 fn cell_of(damage: &Damage) -> Option<u32> {
     damage.file.parent()?.file_name()?.to_str()?.parse().ok()
 }
@@ -164,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_file_names_its_cell() {
+    fn cell_id_is_parsed_from_the_damaged_file_path() {
         let damage = |file: &str| Damage {
             file: PathBuf::from(file),
             offset: 0,

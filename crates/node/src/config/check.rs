@@ -1,6 +1,7 @@
-//! What is wrong with a configuration beyond the form of its values.
-//! Promise: every problem of one configuration is listed, each with its key and what to do.
-//! Not here: unknown keys and wrong kinds (`layers`), what only the start can tell (`run`).
+//! Semantic validation of a node configuration.
+//!
+//! Reports every problem, each with its key and a suggested fix. `layers` reports unknown keys and
+//! type errors. Problems that depend on the machine are detected at startup.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,12 +12,12 @@ use domain::ids::{NodeName, SiteId};
 
 use super::Config;
 
-/// One thing that keeps a node from starting.
+/// A configuration problem that prevents the node from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigProblem {
-    /// The key, `section.key`.
+    /// The affected key, as `section.key`.
     pub key: String,
-    /// What is wrong and what to do, one sentence without a full stop.
+    /// What is wrong and how to fix it, as one sentence without a trailing period.
     pub message: String,
 }
 
@@ -50,7 +51,7 @@ fn names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(
             found,
             "site.name",
-            "is required: set it in the file, by --site or by ANTIPHON_SITE_NAME",
+            "is required; set it in the configuration file, with --site, or with ANTIPHON_SITE_NAME",
         );
     } else if let Err(error) = SiteId::new(&config.site.name) {
         push(found, "site.name", error.to_string());
@@ -58,17 +59,17 @@ fn names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "node.name", error.to_string());
     }
     if config.cluster.name.is_empty() {
-        push(found, "cluster.name", "is empty");
+        push(found, "cluster.name", "must not be empty");
     }
     if config.node.data_dir.is_empty() {
-        push(found, "node.data_dir", "is empty");
+        push(found, "node.data_dir", "must not be empty");
     }
     let profile = &config.cluster.profile;
     if !profile.is_empty() && Profile::from_word(profile).is_none() {
         push(
             found,
             "cluster.profile",
-            format!("\"{profile}\" is none of lan, regional, global"),
+            format!("\"{profile}\" is not one of lan, regional, global"),
         );
     }
     for address in &config.cluster.join {
@@ -91,8 +92,9 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
     for (name, address, advertised) in each {
         if !address.ip().is_loopback() && !listen.allow_non_loopback {
             let message = format!(
-                "{address} can be reached from other machines and there are no credentials yet; use a loopback \
-                 address, or set listen.allow_non_loopback = true if the network is closed to others"
+                "{address} is reachable from other machines and authentication is not supported \
+                 yet; use a loopback address, or set listen.allow_non_loopback = true on a \
+                 trusted network"
             );
             push(found, &format!("listen.{name}"), message);
         }
@@ -101,7 +103,7 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(
                 found,
                 &key,
-                format!("is needed, because {address} is not an address that others can dial"),
+                format!("is required because other machines cannot connect to the wildcard address {address}"),
             );
         }
         if !advertised.is_empty() && !is_host_and_port(advertised) {
@@ -112,20 +114,20 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
             );
         }
     }
-    for origin in &listen.origins {
+    for origin in &config.cors.allowed_origins {
         if !is_origin(origin) {
             let message = format!(
-                "\"{origin}\" is no origin as browsers write it: https://host or https://host:port, in small letters, without \
-                 the usual port and without a path"
+                "\"{origin}\" is not a valid origin; use https://host or https://host:port in \
+                 lowercase, without the default port or a path"
             );
-            push(found, "listen.origins", message);
+            push(found, "cors.allowed_origins", message);
         }
     }
     match listen.admin() {
         Ok(Some(admin)) => {
             for (name, taken) in [("api", listen.api), ("peer", listen.peer)] {
                 if same_port(admin, taken) {
-                    let message = format!("{admin} is taken by listen.{name}");
+                    let message = format!("{admin} is already used by listen.{name}");
                     push(found, "listen.admin", message);
                 }
             }
@@ -140,7 +142,7 @@ fn addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(
             found,
             "listen.peer",
-            format!("{} is taken by listen.api", listen.peer),
+            format!("{} is already used by listen.api", listen.peer),
         );
     }
 }
@@ -155,22 +157,24 @@ fn services(config: &Config, found: &mut Vec<ConfigProblem>) {
     service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
 }
 
-/// A service outside the cluster; the key of its authorities is its own with `_ca_file` behind it.
+/// Validates the URL of an external service. Its CA file is configured under `key` with the suffix
+/// `_ca_file`.
 fn service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigProblem>) {
     let is_at = |scheme| address.strip_prefix(scheme).is_some_and(is_host_and_port);
     if !ca_file.is_empty() && !address.starts_with("https://") {
         let message = format!(
-            "is for a service at https://host:port: name one in {key}, or leave this empty"
+            "requires an https://host:port address in {key}; set one or leave this key empty"
         );
         push(found, &format!("{key}_ca_file"), message);
     }
     if address.is_empty() || is_at("http://") || is_at("https://") {
         return;
     }
-    // What stands before an `@` may be a secret: it is shown to nobody, and taken nowhere.
+    // The part before `@` may be a secret, so reject the address without echoing it.
     let message = match address.contains('@') {
         true => {
-            "holds a name or a password, and is shown to operators: name http://host:port or https://host:port alone"
+            "must not contain a user name or password, because operators can view it; use only \
+             http://host:port or https://host:port"
                 .to_owned()
         }
         false => format!("\"{address}\" is not of the form http://host:port or https://host:port"),
@@ -198,17 +202,17 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
             0..=1_024,
         ),
         (
-            "limits.snapshot_log_mib",
-            u64::from(limits.snapshot_log_mib),
+            "raft.snapshot_threshold_mib",
+            u64::from(config.raft.snapshot_threshold_mib),
             0..=65_536,
         ),
         (
-            "limits.keep_entries",
-            u64::from(limits.keep_entries),
+            "raft.trailing_entries",
+            u64::from(config.raft.trailing_entries),
             0..=1_000_000,
         ),
         (
-            "storage.archive_days",
+            "storage.archive_retention_days",
             u64::from(storage.archive_days),
             1..=3_650,
         ),
@@ -218,7 +222,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
             1..=65_536,
         ),
         (
-            "storage.journal_days",
+            "storage.journal_retention_days",
             u64::from(storage.journal_days),
             0..=3_650,
         ),
@@ -228,7 +232,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
             1..=65_536,
         ),
         (
-            "intake.hook_wait_ms",
+            "intake.hook_timeout_ms",
             config.intake.hook_wait_ms,
             10..=2_000,
         ),
@@ -239,7 +243,7 @@ fn bounds(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(
                 found,
                 key,
-                format!("{value} lies outside {} to {}", range.start(), range.end()),
+                format!("{value} is out of range; it must be between {} and {}", range.start(), range.end()),
             );
         }
     }
@@ -249,7 +253,8 @@ fn same_port(a: SocketAddr, b: SocketAddr) -> bool {
     a == b && a.port() != 0
 }
 
-/// Whether a browser names a page's origin like this: another spelling would match none.
+/// Returns true if `text` is an origin exactly as browsers serialize it. Any other spelling would
+/// never match a request.
 fn is_origin(text: &str) -> bool {
     let Some((scheme, host)) = text.split_once("://") else {
         return false;
@@ -268,7 +273,7 @@ fn is_origin(text: &str) -> bool {
 }
 
 fn is_host_and_port(text: &str) -> bool {
-    // Anything else could carry a path or credentials.
+    // Other characters could introduce a path or credentials.
     let is_of_host = |letter: char| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter);
     let is_number = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
     text.rsplit_once(':').is_some_and(|(host, port)| {

@@ -1,4 +1,4 @@
-//! Claims about configuration.
+//! Tests for loading and validating the node configuration.
 
 use super::keys::{KEYS, env_name};
 use super::*;
@@ -19,7 +19,7 @@ fn faults(sources: &Sources) -> Vec<String> {
 }
 
 #[test]
-fn the_default_text_is_the_default_configuration_and_names_every_key() {
+fn default_toml_matches_defaults_and_lists_every_key() {
     let layered = Layered::load(&file(Config::default_toml())).unwrap();
     assert_eq!(layered.config, Config::default());
     let lines: Vec<&str> = Config::default_toml().lines().collect();
@@ -36,7 +36,7 @@ fn the_default_text_is_the_default_configuration_and_names_every_key() {
 }
 
 #[test]
-fn a_flag_wins_over_the_environment_over_the_file_over_the_default() {
+fn precedence_is_flag_then_env_then_file_then_default() {
     let mut sources = file("[site]\nname = \"fra\"\nregion = \"eu\"\n[limits]\nconnections = 7\n");
     sources
         .env
@@ -46,7 +46,7 @@ fn a_flag_wins_over_the_environment_over_the_file_over_the_default() {
         .push((env_name("cluster", "join"), "a:1, b:2".to_owned()));
     sources.env.push((
         "ANTIPHON_ADDR".to_owned(),
-        "not a key of the node".to_owned(),
+        "not a node configuration key".to_owned(),
     ));
     sources
         .flags
@@ -66,7 +66,7 @@ fn a_flag_wins_over_the_environment_over_the_file_over_the_default() {
 }
 
 #[test]
-fn every_unknown_key_is_named_with_line_column_and_what_was_meant() {
+fn unknown_keys_are_reported_with_position_and_suggestion() {
     let text = "[site]\nnmae = \"fra\"\n\n[lisen]\napi = \"127.0.0.1:1\"\n[log]\nwidth = 80\n";
     assert_eq!(
         faults(&file(text)),
@@ -79,7 +79,7 @@ fn every_unknown_key_is_named_with_line_column_and_what_was_meant() {
 }
 
 #[test]
-fn a_value_of_the_wrong_kind_is_named_with_line_and_column() {
+fn type_errors_are_reported_with_position() {
     let found = faults(&file("[limits]\nconnections = \"many\"\n"));
     assert_eq!(found.len(), 1);
     assert!(found[0].starts_with("antiphon.toml:2:15: "), "{found:?}");
@@ -90,7 +90,7 @@ fn a_value_of_the_wrong_kind_is_named_with_line_and_column() {
 }
 
 #[test]
-fn a_misspelt_or_malformed_variable_is_named() {
+fn misspelled_or_malformed_env_var_is_reported() {
     let sources = Sources {
         env: vec![
             ("ANTIPHON_SITE_NAEM".to_owned(), "fra".to_owned()),
@@ -101,23 +101,24 @@ fn a_misspelt_or_malformed_variable_is_named() {
     assert_eq!(
         faults(&sources),
         [
-            "ANTIPHON_SITE_NAEM: no such key; did you mean ANTIPHON_SITE_NAME?",
-            "ANTIPHON_LIMITS_CONNECTIONS: \"many\" is not a whole number",
+            "ANTIPHON_SITE_NAEM: unknown key; did you mean ANTIPHON_SITE_NAME?",
+            "ANTIPHON_LIMITS_CONNECTIONS: \"many\" is not an integer",
         ]
     );
 }
 
 #[test]
-fn a_misspelt_section_of_a_variable_is_named_and_what_is_of_others_is_left_alone() {
+fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
     let named = |name: &str| Sources {
         env: vec![(name.to_owned(), "7".to_owned())],
         ..Sources::default()
     };
     assert_eq!(
         faults(&named("ANTIPHON_LIMTS_CONNECTIONS")),
-        ["ANTIPHON_LIMTS_CONNECTIONS: no such key; did you mean ANTIPHON_LIMITS_CONNECTIONS?"]
+        ["ANTIPHON_LIMTS_CONNECTIONS: unknown key; did you mean ANTIPHON_LIMITS_CONNECTIONS?"]
     );
-    // Of an orchestrator's service of our name, of the command line, of nobody.
+    // Variables that an orchestrator injects for a service named `antiphon`, and variables that the
+    // CLI reads itself.
     for name in [
         "ANTIPHON_SERVICE_HOST",
         "ANTIPHON_PORT_7400_TCP_ADDR",
@@ -129,19 +130,19 @@ fn a_misspelt_section_of_a_variable_is_named_and_what_is_of_others_is_left_alone
 }
 
 #[test]
-fn a_misspelt_flag_is_named_with_what_was_meant() {
+fn misspelled_flag_is_reported_with_suggestion() {
     let sources = Sources {
         flags: vec![("log.levle".to_owned(), "debug".to_owned())],
         ..Sources::default()
     };
     assert_eq!(
         faults(&sources),
-        ["flag log.levle: no such key; did you mean log.level?"]
+        ["flag log.levle: unknown key; did you mean log.level?"]
     );
 }
 
 #[test]
-fn the_keys_that_a_running_node_takes_over_are_marked_in_the_default_text() {
+fn reloadable_keys_are_marked_live_in_default_toml() {
     let names: Vec<String> = keys::names().collect();
     assert!(
         keys::LIVE
@@ -161,9 +162,10 @@ fn the_keys_that_a_running_node_takes_over_are_marked_in_the_default_text() {
     }
 }
 
-/// A secret's value would be printed by `config show` and stand in a support bundle.
+/// A secret stored directly in a key would be printed by `config show` and included in support
+/// bundles.
 #[test]
-fn a_key_of_a_secret_names_a_file() {
+fn secret_keys_refer_to_files() {
     for name in keys::names() {
         let secret = ["secret", "token", "password", "passphrase", "credential"];
         if secret.iter().any(|word| name.contains(word)) {
@@ -173,7 +175,7 @@ fn a_key_of_a_secret_names_a_file() {
 }
 
 #[test]
-fn what_the_program_sets_itself_is_told_apart_from_defaults() {
+fn programmatic_values_are_distinguished_from_defaults() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     let layered = Layered::of_program(config);
@@ -182,7 +184,7 @@ fn what_the_program_sets_itself_is_told_apart_from_defaults() {
 }
 
 #[test]
-fn a_listener_beyond_loopback_needs_to_be_allowed() {
+fn non_loopback_listener_requires_opt_in() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     assert_eq!(config.problems(), []);
@@ -199,7 +201,7 @@ fn a_listener_beyond_loopback_needs_to_be_allowed() {
 }
 
 #[test]
-fn every_problem_is_listed_with_its_key() {
+fn every_problem_is_reported_with_its_key() {
     let mut config = Config::default();
     config.cluster.profile = "moon".to_owned();
     config.cluster.join = vec!["nowhere".to_owned()];
@@ -223,7 +225,7 @@ fn every_problem_is_listed_with_its_key() {
 }
 
 #[test]
-fn the_admin_port_may_be_off_and_must_be_a_free_address() {
+fn admin_address_is_optional_and_must_be_unused() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     let api = config.listen.api.to_string();
@@ -234,7 +236,7 @@ fn the_admin_port_may_be_off_and_must_be_a_free_address() {
 }
 
 #[test]
-fn segments_of_0_mib_are_the_smallest_ones() {
+fn segment_size_of_zero_selects_minimum() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     assert_eq!(config.limits.log_segment_bytes(), 64 << 20);
@@ -244,12 +246,12 @@ fn segments_of_0_mib_are_the_smallest_ones() {
 }
 
 #[test]
-fn an_origin_is_taken_only_as_browsers_write_it() {
+fn only_canonical_origins_are_accepted() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     assert!(
-        config.listen.origins.is_empty(),
-        "no page is let in unasked"
+        config.cors.allowed_origins.is_empty(),
+        "no origin is allowed by default"
     );
     let good = [
         "https://desk.example",
@@ -271,16 +273,16 @@ fn an_origin_is_taken_only_as_browsers_write_it() {
         "ftp://desk.example",
     ];
     for (origins, problems) in [(&good[..], 0), (&bad[..], bad.len())] {
-        config.listen.origins = origins.iter().map(ToString::to_string).collect();
+        config.cors.allowed_origins = origins.iter().map(ToString::to_string).collect();
         let found = config.problems();
         assert_eq!(found.len(), problems, "{found:?}");
     }
 }
 
 #[test]
-fn a_share_is_kept_exactly_and_nothing_but_a_share_is_taken() {
+fn sample_ratio_is_exact_and_range_checked() {
     let of = |text: &str| {
-        let set = format!("[site]\nname = \"fra\"\n[telemetry]\nsample = {text}\n");
+        let set = format!("[site]\nname = \"fra\"\n[telemetry]\nsample_ratio = {text}\n");
         Layered::load(&file(&set)).map(|layered| layered.config.telemetry.sample.millionths())
     };
     assert_eq!(of("0.05"), Ok(50_000));
@@ -292,13 +294,13 @@ fn a_share_is_kept_exactly_and_nothing_but_a_share_is_taken() {
     let mut sources = Sources::default();
     sources
         .env
-        .push((env_name("telemetry", "sample"), "0.5".to_owned()));
+        .push((env_name("telemetry", "sample_ratio"), "0.5".to_owned()));
     let layered = Layered::load(&sources).unwrap();
     assert_eq!(layered.config.telemetry.sample.millionths(), 500_000);
 }
 
 #[test]
-fn a_collector_is_named_by_an_address_without_credentials() {
+fn collector_address_must_not_contain_credentials() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     for (otlp, problems) in [
@@ -328,7 +330,7 @@ fn a_collector_is_named_by_an_address_without_credentials() {
 }
 
 #[test]
-fn authorities_are_named_for_a_collector_with_tls_alone() {
+fn ca_file_requires_https_collector() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     config.telemetry.otlp_ca_file = "/etc/antiphon/ca.pem".to_owned();

@@ -1,8 +1,9 @@
-//! The list of keys: what a section may hold and of which kind each value is.
-//! Promise: the list and the structs of `mod` name the same keys.
-//! Not here: values (`layers`).
+//! The table of configuration keys and their value types.
+//!
+//! The table must list exactly the keys of the structs in the parent module. Values are loaded by
+//! `layers`.
 
-/// The kind of a value, for text from the environment and from flags.
+/// The type of a configuration value, used to parse environment variables and flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -12,7 +13,7 @@ pub(super) enum Kind {
     Share,
 }
 
-/// Every key as (section, key, kind), in the order of the default text.
+/// Every key as (section, key, type), in the order of the default configuration file.
 pub(super) const KEYS: &[(&str, &str, Kind)] = &[
     ("cluster", "name", Kind::Text),
     ("cluster", "join", Kind::Texts),
@@ -28,29 +29,29 @@ pub(super) const KEYS: &[(&str, &str, Kind)] = &[
     ("listen", "allow_non_loopback", Kind::Flag),
     ("listen", "advertise_api", Kind::Text),
     ("listen", "advertise_peer", Kind::Text),
-    ("listen", "origins", Kind::Texts),
+    ("cors", "allowed_origins", Kind::Texts),
     ("limits", "connections", Kind::Number),
     ("limits", "connection_age_s", Kind::Number),
     ("limits", "log_segment_mib", Kind::Number),
-    ("limits", "snapshot_log_mib", Kind::Number),
-    ("limits", "keep_entries", Kind::Number),
-    ("storage", "archive_days", Kind::Number),
+    ("raft", "snapshot_threshold_mib", Kind::Number),
+    ("raft", "trailing_entries", Kind::Number),
+    ("storage", "archive_retention_days", Kind::Number),
     ("storage", "archive_max_gib", Kind::Number),
-    ("storage", "journal_days", Kind::Number),
+    ("storage", "journal_retention_days", Kind::Number),
     ("storage", "journal_max_gib", Kind::Number),
     ("drain", "deadline_ms", Kind::Number),
     ("log", "level", Kind::Text),
     ("log", "format", Kind::Text),
     ("telemetry", "otlp", Kind::Text),
     ("telemetry", "otlp_ca_file", Kind::Text),
-    ("telemetry", "sample", Kind::Share),
+    ("telemetry", "sample_ratio", Kind::Share),
     ("intake", "hook", Kind::Text),
     ("intake", "hook_ca_file", Kind::Text),
-    ("intake", "hook_wait_ms", Kind::Number),
+    ("intake", "hook_timeout_ms", Kind::Number),
 ];
 
-/// The keys that a running node takes over when its configuration is read again; all others hold from its
-/// next start on.
+/// The keys that take effect when a running node reloads its configuration. All other keys require
+/// a restart.
 pub(super) const LIVE: &[&str] = &[
     "limits.connections",
     "limits.connection_age_s",
@@ -58,18 +59,18 @@ pub(super) const LIVE: &[&str] = &[
     "log.level",
 ];
 
-/// Whether a running node takes the key over.
+/// Returns true if the key `name` can be changed without a restart.
 pub(super) fn is_live(name: &str) -> bool {
     LIVE.contains(&name)
 }
 
-/// Every key as `section.key`, in order.
+/// Returns every key as `section.key`, in order.
 pub(super) fn names() -> impl Iterator<Item = String> {
     KEYS.iter()
         .map(|(section, key, _)| format!("{section}.{key}"))
 }
 
-/// Sections in order.
+/// Returns the section names in order.
 pub(super) fn sections() -> impl Iterator<Item = &'static str> {
     let mut last = "";
     KEYS.iter().filter_map(move |(section, _, _)| {
@@ -79,14 +80,14 @@ pub(super) fn sections() -> impl Iterator<Item = &'static str> {
     })
 }
 
-/// Keys of one section in order.
+/// Returns the keys of `section` in order.
 pub(super) fn keys_of(section: &str) -> impl Iterator<Item = &'static str> {
     KEYS.iter()
         .filter(move |(of, _, _)| *of == section)
         .map(|(_, key, _)| *key)
 }
 
-/// The name of a key in the environment.
+/// Returns the name of the environment variable that sets a key.
 pub(super) fn env_name(section: &str, key: &str) -> String {
     format!("ANTIPHON_{}_{}", section.to_uppercase(), key.to_uppercase())
 }

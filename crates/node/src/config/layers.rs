@@ -1,7 +1,9 @@
-//! Layers of configuration: a flag over the environment over the file over the default.
-//! Promise: all faults of the file's keys are listed with line, column and what may have been
-//! meant; of each value it is known which layer gave it.
-//! Not here: reading the file or the environment (`cli`).
+//! Merges the configuration layers. Flags override environment variables, which override the file,
+//! which overrides the defaults.
+//!
+//! Every unknown key in the file is reported with its line, column and a suggested spelling. The
+//! layer that supplied each value is recorded. The `cli` crate reads the file and the environment
+//! and passes them in.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,23 +16,23 @@ use toml::{Table, Value};
 use super::keys::{self, KEYS, Kind};
 use super::{Config, ConfigProblem};
 
-/// Where a value came from.
+/// The layer that supplied a configuration value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// The default.
+    /// The built-in default.
     Default,
-    /// The program itself, as `dev` sets up its sites.
+    /// Set in code, for example by `antiphon dev` for its sites.
     Program,
-    /// A file.
+    /// A configuration file.
     File {
-        /// Its path.
+        /// The path of the file.
         path: String,
-        /// The line of the key, from 1.
+        /// The 1-based line number of the key.
         line: usize,
     },
-    /// This variable of the environment.
+    /// The environment variable with this name.
     Env(String),
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag,
 }
 
@@ -46,25 +48,25 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What the layers are made of.
+/// The raw inputs from which a configuration is loaded.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
-    /// Path and text of the file, if there is one.
+    /// The path and contents of the configuration file, if there is one.
     pub file: Option<(String, String)>,
-    /// The environment, as (name, value); what does not begin with `ANTIPHON_` is ignored.
+    /// Environment variables as (name, value). Names without the `ANTIPHON_` prefix are ignored.
     pub env: Vec<(String, String)>,
-    /// Flags, as (`section.key`, value). Lists are parted by commas.
+    /// Flags as (`section.key`, value). List values are comma-separated.
     pub flags: Vec<(String, String)>,
 }
 
-/// A fault of one layer.
+/// An error in one configuration layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigFault {
-    /// The file with line and column, the variable or the flag.
+    /// Where the error is: `path:line:column`, an environment variable or a flag.
     pub place: String,
-    /// What is wrong, one sentence without a full stop.
+    /// What is wrong, as one sentence without a trailing period.
     pub message: String,
-    /// What may have been meant.
+    /// A similar valid name, if there is one.
     pub suggestion: Option<String>,
 }
 
@@ -88,19 +90,19 @@ impl From<ConfigProblem> for ConfigFault {
     }
 }
 
-/// A configuration and where each value came from.
+/// A merged configuration that records which layer supplied each value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layered {
-    /// The values in force.
+    /// The effective configuration.
     pub config: Config,
     origins: BTreeMap<String, Origin>,
 }
 
 impl Layered {
-    /// Lays the sources over the defaults.
+    /// Applies `sources` on top of the defaults.
     ///
     /// # Errors
-    /// Every fault that was found; never an empty list.
+    /// Returns every error that was found. The list is never empty.
     pub fn load(sources: &Sources) -> Result<Self, Vec<ConfigFault>> {
         let mut layers = Layers::default();
         if let Some((path, text)) = &sources.file {
@@ -111,13 +113,14 @@ impl Layered {
         layers.finish()
     }
 
-    /// Where the value of `section.key` came from; `None` for a key that does not exist.
+    /// Returns the layer that supplied `section.key`, or `None` if the key does not exist.
     #[must_use]
     pub fn origin(&self, key: &str) -> Option<&Origin> {
         self.origins.get(key)
     }
 
-    /// A configuration that the program itself made: what is no default came from it.
+    /// Wraps a configuration that was built in code. Values that differ from the defaults get the
+    /// origin `Origin::Program`.
     #[must_use]
     pub fn of_program(config: Config) -> Self {
         let own = Self {
@@ -142,7 +145,7 @@ impl Layered {
         }
     }
 
-    /// The keys whose values are others in `later`, in order.
+    /// Returns the keys whose values differ in `later`, in order.
     #[must_use]
     pub fn changes(&self, later: &Config) -> Vec<KeyChange> {
         let (old, new) = (table_of(&self.config), table_of(later));
@@ -158,7 +161,8 @@ impl Layered {
         KEYS.iter().filter_map(change).collect()
     }
 
-    /// This configuration with the values and origins of `keys` taken from `later`.
+    /// Returns a copy of this configuration with the values and origins of `keys` taken from
+    /// `later`.
     #[must_use]
     pub(super) fn taking(&self, later: &Self, keys: &[&str]) -> Self {
         let (mut table, new) = (table_of(&self.config), table_of(&later.config));
@@ -177,12 +181,14 @@ impl Layered {
         }
         match Config::deserialize_table(table) {
             Ok(config) => Self { config, origins },
-            // Both were read by the same rules, key by key; nothing is taken over rather than guessed.
+            // Not expected, because both sets of values were already deserialized key by key. Keep
+            // the old configuration instead of guessing.
             Err(_) => self.clone(),
         }
     }
 
-    /// Every key in order with its value as TOML and its origin; what `antiphon config show` prints.
+    /// Returns every key in order, with its TOML value and its origin. `antiphon config show`
+    /// prints this list.
     #[must_use]
     pub fn values(&self) -> Vec<(String, String, Origin)> {
         let table = table_of(&self.config);
@@ -196,14 +202,14 @@ impl Layered {
     }
 }
 
-/// A key whose value differs between two configurations. Values stand as TOML.
+/// A key whose value differs between two configurations. Values are formatted as TOML.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyChange {
-    /// The key, `section.key`.
+    /// The key, as `section.key`.
     pub key: String,
-    /// The earlier value.
+    /// The previous value.
     pub old: String,
-    /// The later value.
+    /// The new value.
     pub new: String,
 }
 
@@ -211,7 +217,7 @@ fn table_of(config: &Config) -> Table {
     Table::try_from(config).unwrap_or_default()
 }
 
-/// The layers while they are laid.
+/// Accumulates values, origins and errors while the layers are merged.
 #[derive(Default)]
 struct Layers {
     values: Table,
@@ -278,7 +284,7 @@ impl Layers {
         }
     }
 
-    /// Every key that does not exist, in the order of the text.
+    /// Reports every unknown section and key, in file order.
     fn unknown_keys(&mut self, path: &str, text: &str, table: &DeTable<'_>) {
         let mut found: Vec<(Range<usize>, String, Option<String>)> = Vec::new();
         for (section, value) in table.iter() {
@@ -330,20 +336,20 @@ impl Layers {
                 None => {
                     let meant = nearest(key, keys::keys_of(section));
                     let meant = meant.map(|meant| keys::env_name(section, meant));
-                    self.fault(name.clone(), "no such key".to_owned(), meant);
+                    self.fault(name.clone(), "unknown key".to_owned(), meant);
                 }
             }
         }
     }
 
-    /// Other programs put variables of theirs under our name, and the command line has its own: only what
-    /// is one slip away from a key is a fault.
+    /// Reports a variable whose section is a near miss and whose key exists. Other `ANTIPHON_`
+    /// variables are ignored, because the CLI and other programs also use the prefix.
     fn misspelt_section(&mut self, name: &str, section: &str, key: &str) {
         let meant =
             nearest(section, keys::sections()).filter(|meant| kind_of(meant, key).is_some());
         if let Some(meant) = meant {
             let meant = keys::env_name(meant, key);
-            self.fault(name.to_owned(), "no such key".to_owned(), Some(meant));
+            self.fault(name.to_owned(), "unknown key".to_owned(), Some(meant));
         }
     }
 
@@ -358,13 +364,13 @@ impl Layers {
                     let known: Vec<String> = keys::names().collect();
                     let meant = nearest(name, known.iter().map(String::as_str));
                     let meant = meant.map(str::to_owned);
-                    self.fault(format!("flag {name}"), "no such key".to_owned(), meant);
+                    self.fault(format!("flag {name}"), "unknown key".to_owned(), meant);
                 }
             }
         }
     }
 
-    /// One value that came as text.
+    /// Parses and sets a value from an environment variable or a flag.
     fn text(
         &mut self,
         place: String,
@@ -441,15 +447,15 @@ fn list(text: &str) -> Vec<Value> {
 
 fn word(kind: Kind) -> &'static str {
     match kind {
-        Kind::Text => "a text",
+        Kind::Text => "a string",
         Kind::Texts => "a list",
         Kind::Flag => "true or false",
-        Kind::Number => "a whole number",
+        Kind::Number => "an integer",
         Kind::Share => "a number from 0 to 1",
     }
 }
 
-/// The line of each key of a file, from 1.
+/// Returns the 1-based line number of each key in the file.
 fn lines_of(text: &str, table: &DeTable<'_>) -> BTreeMap<(String, String), usize> {
     let mut lines = BTreeMap::new();
     for (section, value) in table.iter() {
@@ -468,7 +474,7 @@ fn line_of(text: &str, at: usize) -> usize {
     text.get(..at).unwrap_or(text).matches('\n').count() + 1
 }
 
-/// `path:line:column` of a byte range.
+/// Formats the start of a byte range as `path:line:column`.
 fn at(path: &str, text: &str, span: Option<Range<usize>>) -> String {
     let Some(span) = span else {
         return path.to_owned();

@@ -1,7 +1,8 @@
-//! The configuration of a running node: the values in force, and reading them again.
-//! Promise: a configuration with a fault changes nothing; of a sound one exactly the keys marked live are
-//! taken over, and every other one that differs is named.
-//! Not here: reading files and the environment (`cli`), what the values do (their users follow them).
+//! The effective configuration of a running node, and configuration reload.
+//!
+//! A reload with any error changes nothing. A valid reload applies only the keys marked live and
+//! reports every other changed key as requiring a restart. The `cli` crate reads the file and the
+//! environment. Components subscribe to pick up new values.
 
 use std::sync::Arc;
 
@@ -11,31 +12,32 @@ use tokio::sync::watch;
 use super::keys::is_live;
 use super::{Config, ConfigFault, KeyChange, Layered};
 
-/// What reads the layers of a process again.
+/// Re-reads the configuration sources of the process.
 pub trait Settings: Send + Sync + 'static {
-    /// The configuration as the layers have it now.
+    /// Loads the configuration from the current contents of its sources.
     ///
     /// # Errors
-    /// Every fault of every layer; never an empty list.
+    /// Returns every error in every layer. The list is never empty.
     fn read(&self) -> Result<Layered, Vec<ConfigFault>>;
 }
 
-/// What reading again has changed.
+/// The result of a configuration reload.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Reloaded {
-    /// Keys that were taken over.
+    /// Changed keys that took effect.
     pub taken: Vec<KeyChange>,
-    /// Keys that differ and hold from the next start on; the earlier value is the one in force.
+    /// Changed keys that require a restart. Their old values remain in effect until then.
     pub waiting: Vec<KeyChange>,
 }
 
-/// The values in force. Cheap to clone.
+/// A handle to the effective configuration. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Live {
     in_force: Arc<Mutex<Layered>>,
     config: Arc<watch::Sender<Config>>,
     settings: Option<Arc<dyn Settings>>,
-    /// Held from reading the layers until they are in force: what was read later is in force later.
+    /// Held for a whole reload, so concurrent reloads take effect in the order in which they read
+    /// the sources.
     reading: Arc<Mutex<()>>,
 }
 
@@ -50,22 +52,22 @@ impl Live {
         }
     }
 
-    /// The values in force with where each came from.
+    /// Returns the effective configuration with the origin of each value.
     pub(crate) fn layered(&self) -> Layered {
         self.in_force.lock().clone()
     }
 
-    /// Follows the values in force.
+    /// Subscribes to changes of the effective configuration.
     pub(crate) fn follow(&self) -> watch::Receiver<Config> {
         self.config.subscribe()
     }
 
-    /// Whether there is anything to read again.
+    /// Returns true if the configuration has sources that can be re-read.
     pub(crate) fn can_reload(&self) -> bool {
         self.settings.is_some()
     }
 
-    /// Reads the layers again and takes over what can be taken over.
+    /// Re-reads the sources and applies the keys that can change at runtime.
     pub(crate) fn reload(&self) -> Result<Reloaded, Vec<ConfigFault>> {
         let Some(settings) = &self.settings else {
             return Ok(Reloaded::default());
@@ -98,7 +100,7 @@ mod tests {
     use super::super::Sources;
     use super::*;
 
-    /// A file that a test writes.
+    /// An in-memory configuration file that a test can modify.
     #[derive(Default)]
     struct File(Mutex<String>);
 
@@ -124,7 +126,7 @@ mod tests {
     const BEFORE: &str = "[site]\nname = \"fra\"\n[limits]\nconnections = 10\n";
 
     #[test]
-    fn keys_marked_live_are_taken_over_and_the_others_are_named() {
+    fn reload_applies_live_keys_and_reports_the_rest() {
         let (file, live) = running(BEFORE);
         let mut follower = live.follow();
         *file.0.lock() = "[site]\nname = \"fra\"\nregion = \"eu\"\n\n[limits]\nconnections = 20\n\
@@ -158,7 +160,7 @@ mod tests {
             shown.origin("site.region"),
             Some(&super::super::Origin::Default)
         );
-        // What waits is named each time, what was taken over once.
+        // Keys that need a restart are reported on every reload. Applied keys are reported once.
         let again = live.reload().unwrap();
         assert_eq!(keys(&again.taken), [""; 0]);
         assert_eq!(
@@ -168,7 +170,7 @@ mod tests {
         assert!(!follower.has_changed().unwrap());
     }
 
-    /// Layers that note whether they are read twice at a time.
+    /// A loader that counts overlapping reads.
     #[derive(Default)]
     struct Watched {
         reads: AtomicU64,
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_first_is_in_force_before_anything_is_read_again() {
+    fn concurrent_reloads_are_serialized() {
         let watched = Arc::new(Watched::default());
         let live = Live::new(watched.read().unwrap(), Some(watched.clone()));
         std::thread::scope(|scope| {
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_anywhere_changes_nothing() {
+    fn invalid_reload_changes_nothing() {
         let (file, live) = running(BEFORE);
         for (text, place) in [
             (
@@ -225,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_taken_out_goes_back_to_its_default() {
+    fn removed_key_reverts_to_default() {
         let (file, live) = running(BEFORE);
         *file.0.lock() = "[site]\nname = \"fra\"\n".to_owned();
         assert_eq!(keys(&live.reload().unwrap().taken), ["limits.connections"]);

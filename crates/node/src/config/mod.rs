@@ -1,7 +1,9 @@
-//! Configuration of a node: one TOML file, each key with a default, a unit and a bound.
-//! Promise: a key that is accepted does something today; every key can also be set by
-//! `ANTIPHON_SECTION_KEY` and by a flag, and it can be told where each value came from.
-//! Not here: reading files and the environment (`cli`), the floor plan (`wire`).
+//! Node configuration: a single TOML file in which every key has a default, a unit and a valid
+//! range.
+//!
+//! Every accepted key has an effect. Each key can also be set by an `ANTIPHON_SECTION_KEY`
+//! environment variable or a flag, and the origin of each value is recorded. The `cli` crate reads
+//! the file and the environment. The routing configuration is separate and is parsed by `codec`.
 
 mod check;
 mod keys;
@@ -22,52 +24,57 @@ pub use layers::{ConfigFault, KeyChange, Layered, Origin, Sources};
 pub(crate) use live::Live;
 pub use live::{Reloaded, Settings};
 
-/// The port of the first node's API listener.
+/// The default port of the API listener.
 pub const API_PORT: u16 = 7400;
-/// The port of the first node's peer listener.
+/// The default port of the peer listener.
 pub const PEER_PORT: u16 = 7401;
 
-/// The port of the first node's admin listener.
+/// The default port of the admin listener.
 pub const ADMIN_PORT: u16 = 7402;
 
-/// The smallest segment of the log: some hundred entries.
+/// The minimum log segment size, enough for a few hundred entries.
 const LOG_SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 
-/// All that can be set.
+/// The complete configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// The cluster that the node belongs to.
     pub cluster: ClusterConfig,
-    /// The site that the node stands in.
+    /// The site that the node runs in.
     pub site: SiteConfig,
-    /// The node itself.
+    /// The node's name and data directory.
     pub node: NodeConfig,
-    /// Where it listens.
+    /// Listener addresses.
     pub listen: ListenConfig,
-    /// Bounds.
+    /// Browser access to the API.
+    pub cors: CorsConfig,
+    /// Resource limits.
     pub limits: LimitsConfig,
-    /// What is kept, and for how long.
+    /// Raft snapshots and log compaction.
+    pub raft: RaftConfig,
+    /// Archive and journal retention.
     pub storage: StorageConfig,
-    /// Going away.
+    /// Graceful shutdown.
     pub drain: DrainConfig,
-    /// The node's log for people.
+    /// Logging.
     pub log: LogConfig,
-    /// Traces for a collector.
+    /// Trace export.
     pub telemetry: TelemetryConfig,
-    /// Where new conversations go.
+    /// The external routing hook for new conversations.
     pub intake: IntakeConfig,
 }
 
-/// The cluster.
+/// The `[cluster]` section: the cluster's name and how to join it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// Its name for people, used by `antiphon init`.
+    /// The display name of the cluster, used by `antiphon init`.
     pub name: String,
-    /// Peer addresses, `host:port`, of nodes to join through when the data directory is empty.
+    /// Peer addresses (`host:port`) of the nodes to join through when the data directory is empty.
     pub join: Vec<String>,
-    /// The timing profile that is expected: `lan`, `regional`, `global`; empty takes the cluster's.
+    /// The expected timing profile: `lan`, `regional` or `global`. If empty, the node uses the
+    /// cluster's profile.
     pub profile: String,
 }
 
@@ -81,25 +88,27 @@ impl Default for ClusterConfig {
     }
 }
 
-/// The site.
+/// The `[site]` section: where the node runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SiteConfig {
-    /// Its name. The one key without a default.
+    /// The name of the site. This is the only required key.
     pub name: String,
-    /// Its region, free text for people.
+    /// A free-form description of the site's region.
     pub region: String,
 }
 
-/// The node.
+/// The `[node]` section: the node's identity and local data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// Its name, once in the cluster; empty means the site's name and `-n1`.
+    /// The node name, which must be unique in the cluster. Defaults to the site name followed by
+    /// `-n1`.
     pub name: String,
-    /// Where it keeps log, votes and snapshots.
+    /// The directory that stores the log, Raft votes and snapshots.
     pub data_dir: String,
-    /// Whether it joins anew by itself when its log or snapshots are damaged; else it does not start.
+    /// If true, a node with a corrupt log or snapshot automatically rejoins the cluster as a new
+    /// node. If false, it refuses to start.
     pub replace_damaged: bool,
 }
 
@@ -113,24 +122,23 @@ impl Default for NodeConfig {
     }
 }
 
-/// Where the node listens.
+/// The `[listen]` section: listener addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ListenConfig {
-    /// For clients.
+    /// The address for client connections.
     pub api: SocketAddr,
-    /// For other nodes.
+    /// The address for connections from other nodes.
     pub peer: SocketAddr,
-    /// For whoever looks after the node: metrics and health; empty means that nobody does.
+    /// The address for the metrics and health endpoints. If empty, they are disabled.
     pub admin: String,
-    /// Allows addresses that other machines reach. There are no credentials yet.
+    /// Allows listening on addresses that other machines can reach. Authentication is not supported
+    /// yet.
     pub allow_non_loopback: bool,
-    /// `host:port` by which clients reach `api`; empty means the address itself.
+    /// The `host:port` that clients use to reach `api`. Defaults to the `api` address.
     pub advertise_api: String,
-    /// `host:port` by which nodes reach `peer`; empty means the address itself.
+    /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
     pub advertise_peer: String,
-    /// Origins of the pages that may call `api`, as browsers write them; every other page is refused.
-    pub origins: Vec<String>,
 }
 
 impl Default for ListenConfig {
@@ -142,25 +150,30 @@ impl Default for ListenConfig {
             allow_non_loopback: false,
             advertise_api: String::new(),
             advertise_peer: String::new(),
-            origins: Vec::new(),
         }
     }
 }
 
-/// Bounds of a node.
+/// The `[cors]` section: browser access to the API.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CorsConfig {
+    /// The browser origins that may call the API, exactly as browsers send them. All other origins
+    /// are rejected.
+    pub allowed_origins: Vec<String>,
+}
+
+/// The `[limits]` section: resource limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
-    /// Connections of clients at a time; further ones are closed at once.
+    /// The maximum number of concurrent client connections. Additional connections are closed
+    /// immediately.
     pub connections: u32,
-    /// Seconds after which a connection is asked to be made anew.
+    /// The connection age in seconds after which the node requests that the client reconnect.
     pub connection_age_s: u64,
-    /// MiB of one segment of the log; 0 stands for 64 KiB.
+    /// The size of a log segment in MiB. 0 selects 64 KiB.
     pub log_segment_mib: u32,
-    /// MiB of a group's log since its last snapshot that make a new one due, if they are also twice that snapshot.
-    pub snapshot_log_mib: u32,
-    /// Entries of a group that are kept behind a snapshot for members that are a little late.
-    pub keep_entries: u32,
 }
 
 impl Default for LimitsConfig {
@@ -169,14 +182,12 @@ impl Default for LimitsConfig {
             connections: 4_096,
             connection_age_s: 3_600,
             log_segment_mib: 64,
-            snapshot_log_mib: 256,
-            keep_entries: 10_000,
         }
     }
 }
 
 impl LimitsConfig {
-    /// Bytes of one segment of the log.
+    /// Returns the size of a log segment in bytes.
     #[must_use]
     pub fn log_segment_bytes(&self) -> u64 {
         match self.log_segment_mib {
@@ -186,19 +197,43 @@ impl LimitsConfig {
     }
 }
 
-/// What a node keeps.
+/// The `[raft]` section: snapshots and log compaction.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RaftConfig {
+    /// A group takes a snapshot once its log has grown by this many MiB since the last snapshot and
+    /// by at least twice that snapshot's size.
+    pub snapshot_threshold_mib: u32,
+    /// The number of log entries that a group retains before its snapshot, so slightly lagging
+    /// members can catch up from the log.
+    pub trailing_entries: u32,
+}
+
+impl Default for RaftConfig {
+    fn default() -> Self {
+        Self {
+            snapshot_threshold_mib: 256,
+            trailing_entries: 10_000,
+        }
+    }
+}
+
+/// The `[storage]` section: archive and journal retention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Days for which ended conversations are kept in the archive, counted from the day on which they left
-    /// memory. The same on every node: that of a cell's leader counts for all its replicas.
+    /// How many days ended conversations stay in the archive, counted from the day they were
+    /// evicted from memory. Set the same value on every node, because the value on a cell's leader
+    /// applies to all its replicas.
     pub archive_days: u32,
-    /// GiB of the archive above which its oldest days are dropped, sooner than `archive_days` says.
+    /// The archive size limit in GiB. Above it, the oldest days are deleted even if their retention
+    /// period has not ended.
     pub archive_max_gib: u32,
-    /// Days for which segments that the log needs no more are kept as the audit journal, counted from the day
-    /// on which they left the log; 0 keeps none.
+    /// How many days the audit journal retains log segments after they are compacted out of the
+    /// log. 0 disables the journal.
     pub journal_days: u32,
-    /// GiB of the audit journal above which its oldest segments are dropped, sooner than `journal_days` says.
+    /// The audit journal size limit in GiB. Above it, the oldest segments are deleted even if their
+    /// retention period has not ended.
     pub journal_max_gib: u32,
 }
 
@@ -213,11 +248,11 @@ impl Default for StorageConfig {
     }
 }
 
-/// How a node goes away.
+/// The `[drain]` section: graceful shutdown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DrainConfig {
-    /// Milliseconds from the signal until open connections are cut.
+    /// Milliseconds from the shutdown signal until the node closes any remaining connections.
     pub deadline_ms: u64,
 }
 
@@ -227,13 +262,14 @@ impl Default for DrainConfig {
     }
 }
 
-/// The node's log for people.
+/// The `[log]` section: diagnostic logging.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogConfig {
-    /// `error`, `warn`, `info`, `debug`, `trace`, or per module as in `info,raft=debug`.
+    /// The log filter: `error`, `warn`, `info`, `debug`, `trace`, or per-module levels such as
+    /// `info,raft=debug`.
     pub level: String,
-    /// Its form.
+    /// The output format.
     pub format: LogFormat,
 }
 
@@ -246,30 +282,31 @@ impl Default for LogConfig {
     }
 }
 
-/// Traces for a collector.
+/// The `[telemetry]` section: OpenTelemetry trace export.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TelemetryConfig {
-    /// Where a collector takes OTLP over gRPC, `http://host:port` or `https://host:port`; empty means that nothing is
-    /// traced.
+    /// The collector's OTLP/gRPC endpoint, `http://host:port` or `https://host:port`. If empty,
+    /// tracing is disabled.
     pub otlp: String,
-    /// PEM file of the authorities that may have signed the certificate of an `https://` collector; empty means
-    /// those of the system.
+    /// A PEM file of CA certificates for verifying an `https://` collector. If empty, the system's
+    /// CA certificates are used.
     pub otlp_ca_file: String,
-    /// The share of requests that are traced without being asked for.
+    /// The fraction of requests without a `traceparent` that are traced.
     pub sample: Share,
 }
 
-/// The company's own service that says where new conversations go.
+/// The `[intake]` section: an optional external service that routes new conversations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IntakeConfig {
-    /// Where it listens, `http://host:port` or `https://host:port`; empty means that the floor plan alone says.
+    /// The address of the service, `http://host:port` or `https://host:port`. If empty, only the
+    /// routing configuration is used.
     pub hook: String,
-    /// PEM file of the authorities that may have signed the certificate of an `https://` service; empty means those of
-    /// the system.
+    /// A PEM file of CA certificates for verifying an `https://` service. If empty, the system's CA
+    /// certificates are used.
     pub hook_ca_file: String,
-    /// Milliseconds that a new conversation waits for its answer.
+    /// How long a new conversation waits for the service to respond, in milliseconds.
     pub hook_wait_ms: u64,
 }
 
@@ -283,18 +320,18 @@ impl Default for IntakeConfig {
     }
 }
 
-/// A share of one, kept exactly to a millionth.
+/// A fraction from 0 to 1, stored exactly in millionths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "f64", into = "f64")]
 pub struct Share {
     millionths: u32,
 }
 
-/// Millionths of one.
+/// The number of millionths in 1.
 const ONE: f64 = 1_000_000.0;
 
 impl Share {
-    /// In millionths, 0 to 1,000,000.
+    /// Returns the ratio in millionths, from 0 to 1,000,000.
     #[must_use]
     pub fn millionths(self) -> u32 {
         self.millionths
@@ -302,15 +339,15 @@ impl Share {
 }
 
 impl Default for Share {
-    /// One in twenty.
+    /// Returns 5%.
     fn default() -> Self {
         Self { millionths: 50_000 }
     }
 }
 
-/// The number is no share.
+/// The error returned for a sample ratio outside the range 0 to 1.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-#[error("{0} is not a share from 0 to 1")]
+#[error("{0} is not a ratio between 0 and 1")]
 pub struct NoShare(f64);
 
 impl TryFrom<f64> for Share {
@@ -318,7 +355,7 @@ impl TryFrom<f64> for Share {
 
     fn try_from(share: f64) -> Result<Self, NoShare> {
         match (0.0..=1.0).contains(&share) {
-            // Within the range of millionths, as the share is within that of one.
+            // The cast is safe because the ratio is between 0 and 1.
             true => Ok(Self {
                 millionths: (share * ONE).round() as u32,
             }),
@@ -333,23 +370,23 @@ impl From<Share> for f64 {
     }
 }
 
-/// The form of log lines.
+/// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// Text on a terminal, else JSON.
+    /// Text on a terminal, JSON otherwise.
     Auto,
-    /// Lines for people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl ListenConfig {
-    /// The address of the admin listener; `None` where there is none.
+    /// Returns the address of the admin listener, or `None` if it is disabled.
     ///
     /// # Errors
-    /// When the key holds something else.
+    /// Fails if `listen.admin` is not a valid socket address.
     pub fn admin(&self) -> Result<Option<SocketAddr>, AddrParseError> {
         match self.admin.as_str() {
             "" => Ok(None),
@@ -359,7 +396,7 @@ impl ListenConfig {
 }
 
 impl Config {
-    /// The node's name: the one that is set, else the site's with `-n1`.
+    /// Returns the configured node name, or the site name followed by `-n1` if none is set.
     #[must_use]
     pub fn node_name(&self) -> String {
         if self.node.name.is_empty() {
@@ -368,25 +405,27 @@ impl Config {
         self.node.name.clone()
     }
 
-    /// Every key with its default and a comment; what `antiphon config default` prints.
+    /// Returns the default configuration as commented TOML, as printed by `antiphon config
+    /// default`.
     #[must_use]
     pub fn default_toml() -> &'static str {
         text::DEFAULT_TOML
     }
 
-    /// The JSON Schema of the file; what `antiphon config schema` prints.
+    /// Returns the JSON Schema of the configuration file, as printed by `antiphon config schema`.
     #[must_use]
     pub fn schema() -> serde_json::Value {
         schema::schema()
     }
 
-    /// Whether a running node takes `section.key` over when its configuration is read again.
+    /// Returns true if `section.key` can be changed by a reload, without a restart.
     #[must_use]
     pub fn is_live(key: &str) -> bool {
         keys::is_live(key)
     }
 
-    /// What is wrong with the values taken together; empty means that a node can start.
+    /// Validates the configuration as a whole and returns every problem. The node can start if the
+    /// list is empty.
     #[must_use]
     pub fn problems(&self) -> Vec<ConfigProblem> {
         check::problems(self)

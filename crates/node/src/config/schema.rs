@@ -1,14 +1,14 @@
-//! The JSON Schema of the configuration file, for editors.
-//! Promise: made of the keys, of their defaults and of the comments of the default text, so that it says
-//! what those say.
-//! Not here: judging a file (`layers`, `check`).
+//! The JSON Schema of the configuration file, for use in editors.
+//!
+//! The schema is generated from the key table, the default values and the comments in the default
+//! TOML, so it always matches them. The node itself validates files in `layers` and `check`.
 
 use serde_json::{Map, Value, json};
 
 use super::keys::{KEYS, Kind, is_live};
 use super::{Config, text};
 
-/// What `antiphon config schema` prints.
+/// Builds the schema that `antiphon config schema` prints.
 pub(super) fn schema() -> Value {
     let defaults = serde_json::to_value(Config::default()).unwrap_or_default();
     let mut sections = Map::new();
@@ -21,7 +21,7 @@ pub(super) fn schema() -> Value {
     sections["site"]["required"] = json!(["name"]);
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
-        "title": "Configuration of an Antiphon node",
+        "title": "Antiphon node configuration",
         "type": "object",
         "additionalProperties": false,
         "required": ["site"],
@@ -46,7 +46,7 @@ fn property(section: &str, key: &str, kind: Kind, default: &Value) -> Value {
     said
 }
 
-/// The words that a key takes, where they are few.
+/// Returns the allowed values of a key that is an enumeration.
 fn words(section: &str, key: &str) -> Option<&'static [&'static str]> {
     match (section, key) {
         ("cluster", "profile") => Some(&["", "lan", "regional", "global"]),
@@ -55,7 +55,7 @@ fn words(section: &str, key: &str) -> Option<&'static [&'static str]> {
     }
 }
 
-/// The comment above a key in the default text; keys that stand together share one.
+/// Returns the comment above a key in the default TOML. Adjacent keys share one comment.
 fn comment(section: &str, key: &str) -> String {
     let mut within = "";
     let mut said: Vec<&str> = Vec::new();
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schema_describes_every_key_with_its_default() {
+    fn schema_describes_every_key_with_its_default() {
         let schema = schema();
         for (section, key, _) in KEYS {
             let property = &schema["properties"][*section]["properties"][*key];
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_a_key_are_those_that_it_takes() {
+    fn schema_enum_values_are_accepted() {
         for (section, key, _) in KEYS {
             for word in words(section, key).into_iter().flatten() {
                 let text = format!("[site]\nname = \"fra\"\n[{section}]\n{key} = \"{word}\"\n");

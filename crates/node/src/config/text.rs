@@ -1,113 +1,128 @@
-//! The commented text of the default configuration.
-//! Promise: parsed, it is `Config::default()`; it names every key once.
-//! Not here: the values' meaning in code (`mod`).
+//! The default configuration as commented TOML.
+//!
+//! The text parses to `Config::default()` and lists every key exactly once. The parent module
+//! defines the corresponding structs.
 
-/// What `antiphon config default` prints.
-pub(super) const DEFAULT_TOML: &str = r#"# Configuration of an Antiphon node.
-# A flag wins over the environment (ANTIPHON_SITE_NAME is site.name), that over this file,
-# that over the defaults below. A running node reads it again on SIGHUP and takes over the keys
-# that are marked (live); all others hold from its next start on.
+/// The text that `antiphon config default` prints.
+pub(super) const DEFAULT_TOML: &str = r#"# Antiphon node configuration.
+#
+# Flags override environment variables (ANTIPHON_SITE_NAME sets site.name), which override this
+# file, which overrides the defaults shown below. A running node reloads the file on SIGHUP and
+# applies the keys marked (live). All other keys take effect after a restart.
 
 [cluster]
-# The cluster's name for people; used by `antiphon init`.
+# The display name of the cluster, used by `antiphon init`.
 name = "default"
-# Peer addresses of nodes to join through while the data directory is empty: ["sha-1.example:7401"].
+# Peer addresses of the nodes to join through when the data directory is empty, for example
+# ["sha-1.example:7401"].
 join = []
-# The timing profile that is expected: lan, regional, global. Empty takes the cluster's.
+# The expected timing profile: lan, regional or global. If empty, the cluster's profile is used.
 profile = ""
 
 [site]
-# The site's name, for example "fra". Required.
+# The name of the site, for example "fra". Required.
 name = ""
-# The site's region, free text for people.
+# A free-form description of the site's region.
 region = ""
 
 [node]
-# The node's name, once in the cluster. Empty means the site's name and "-n1".
+# The node name, which must be unique in the cluster. Defaults to the site name followed by "-n1".
 name = ""
-# Where log, votes and snapshots are kept.
+# The directory that stores the log, Raft votes and snapshots.
 data_dir = "/var/lib/antiphon"
-# Whether a node that finds its log or a snapshot damaged when it starts joins the cluster anew by itself: it gets a new
-# id, "-r" and the old id behind its name, everything from the others, and the votes that it had. What was damaged is kept
-# in the folder damaged-ID of data_dir. Else it does not start, and says what to do. It reads each snapshot twice for that.
+# If true, a node that finds a corrupt log or snapshot at startup automatically rejoins the cluster
+# as a new node. It gets a new ID, appends "-r" and the old ID to its name, copies all data from the
+# other nodes and regains its voter roles. The corrupt data is kept in damaged-ID under data_dir.
+# With this option, each snapshot is read twice at startup. If false, the node refuses to start and
+# prints recovery instructions.
 replace_damaged = false
 
 [listen]
-# For clients.
+# The address for client connections.
 api = "127.0.0.1:7400"
-# For other nodes.
+# The address for connections from other nodes.
 peer = "127.0.0.1:7401"
-# For whoever looks after the node: /metrics for Prometheus, /healthz, /readyz. Empty means that nobody does. It
-# has no credentials: an address that other machines reach is allowed, with a warning.
+# The address for /metrics (Prometheus), /healthz and /readyz. If empty, they are disabled. These
+# endpoints have no authentication. A non-loopback address is allowed but logs a warning.
 admin = "127.0.0.1:7402"
-# Allows addresses that other machines reach. There are no credentials yet: whoever reaches the
-# port may do everything.
+# Allows api and peer to listen on addresses that other machines can reach. Authentication is not
+# supported yet, so anyone who can reach these ports has full access.
 allow_non_loopback = false
-# host:port by which others reach the two addresses above. Empty means the address itself.
+# host:port that other machines use to reach api and peer. Defaults to the listen address.
 advertise_api = ""
 advertise_peer = ""
-# Pages in browsers that may call the port for clients, by their origin: ["https://desk.example"]. Every other page is
-# refused, so that none which somebody happens to open reaches this port. What is no browser does not need it.
-origins = []
+
+[cors]
+# The browser origins that may call the API, for example ["https://desk.example"]. All other origins
+# are rejected, so an arbitrary web page cannot call the API. Non-browser clients are not affected.
+allowed_origins = []
 
 [limits]
-# (live) Connections of clients at a time, 1 to 65536. Further ones are closed at once.
+# (live) The maximum number of concurrent client connections, 1 to 65536. Additional connections are
+# closed immediately.
 connections = 4096
-# (live) Seconds after which a connection is asked to be made anew, 60 to 86400; of connections
-# that are accepted from then on.
+# (live) The connection age in seconds after which the node requests that the client reconnect, 60
+# to 86400. A change applies only to new connections.
 connection_age_s = 3600
-# MiB of one segment of the log, 0 to 1024. 0 stands for 64 KiB: for trying out what happens where segments end.
+# The size of a log segment in MiB, 0 to 1024. 0 selects 64 KiB, for testing segment rollover.
 log_segment_mib = 64
-# MiB of a group's log since its last snapshot that make a new one due, 0 to 65536, if they are also twice that
-# snapshot.
-snapshot_log_mib = 256
-# Entries of a group that are kept behind a snapshot for members that are a little late, 0 to 1000000.
-keep_entries = 10000
+
+[raft]
+# A group takes a snapshot once its log has grown by this many MiB since the last snapshot, 0 to
+# 65536, and by at least twice that snapshot's size.
+snapshot_threshold_mib = 256
+# The number of log entries that a group retains before its snapshot, 0 to 1000000, so slightly
+# lagging members can catch up from the log.
+trailing_entries = 10000
 
 [storage]
-# Days for which ended conversations are kept in the archive, counted from the day on which they left
-# memory, 1 to 3650. The same on every node: that of a cell's leader counts for all its replicas.
-archive_days = 90
-# GiB of the archive above which its oldest days are dropped, 1 to 65536. The newest day is never dropped, however much
-# it takes: `antiphon status` says by how much the archive is over this then.
+# How many days ended conversations stay in the archive, 1 to 3650, counted from the day they were
+# evicted from memory. Set the same value on every node, because the value on a cell's leader
+# applies to all its replicas.
+archive_retention_days = 90
+# The archive size limit in GiB, 1 to 65536. Above it, the oldest days are deleted. The newest day
+# is never deleted; if it exceeds the limit, `antiphon status` reports by how much.
 archive_max_gib = 64
-# Days for which segments that the log needs no more are kept as the audit journal, 0 to 3650, counted from the
-# day on which they left the log; 0 keeps none. It holds every entry of this node's groups with all that was
-# said, so it is as confidential as the log itself.
-journal_days = 30
-# GiB of the audit journal above which its oldest segments are dropped, 1 to 65536. It gives way sooner where the
-# disk has less room than 64 segments of the log.
+# How many days the audit journal retains log segments after they are compacted out of the log, 0 to
+# 3650. 0 disables the journal. The journal contains every entry of this node's groups, including
+# message text, so it is as confidential as the log itself.
+journal_retention_days = 30
+# The audit journal size limit in GiB, 1 to 65536. Above it, the oldest segments are deleted. They
+# are deleted sooner if free disk space falls below the size of 64 log segments.
 journal_max_gib = 16
 
 [drain]
-# (live) Milliseconds from the signal to go away until open connections are cut, 100 to 9000.
+# (live) Milliseconds from the shutdown signal until remaining connections are closed, 100 to 9000.
 deadline_ms = 8000
 
 [log]
-# (live) off, error, warn, info, debug, trace; or per module: "info,raft=debug".
+# (live) The log filter: off, error, warn, info, debug or trace, or per-module levels such as
+# "info,raft=debug".
 level = "info"
-# auto (text on a terminal, else json), text, json.
+# The log format: auto (text on a terminal, JSON otherwise), text or json.
 format = "auto"
 
 [telemetry]
-# Where a collector takes OTLP over gRPC: "http://127.0.0.1:4317", or "https://otel.example.com:4317" with TLS. Empty
-# means that nothing is traced.
+# The collector's OTLP/gRPC endpoint, for example "http://127.0.0.1:4317", or
+# "https://otel.example.com:4317" for TLS. If empty, tracing is disabled.
 otlp = ""
-# PEM file with the authorities of which one must have signed the certificate of an https collector. Empty means those of
-# the system, as in /etc/ssl/certs/ca-certificates.crt. It is read when the node starts.
+# A PEM file of CA certificates for verifying an https collector, read at startup. If empty, the
+# system's CA certificates are used, for example /etc/ssl/certs/ca-certificates.crt.
 otlp_ca_file = ""
-# The share of calls and messages that are traced without being asked for, 0 to 1. What comes with a sampled
-# traceparent always is, and so is a call that fails by our fault.
-sample = 0.05
+# The fraction of calls and messages without a traceparent that are traced, 0 to 1. Requests with a
+# sampled traceparent and calls that fail with a server error are always traced.
+sample_ratio = 0.05
 
 [intake]
-# A service of your own that says where each new conversation goes: "http://127.0.0.1:7500", or
-# "https://routing.example.com:443" with TLS. It implements antiphon.hook.v1.IntakeService and is sent the customer's name
-# and first message. Empty means that the floor plan alone says. The same on every node.
+# The address of your own service for routing new conversations, for example
+# "http://127.0.0.1:7500", or "https://routing.example.com:443" for TLS. The service implements
+# antiphon.hook.v1.IntakeService and receives the customer's name and first message. If empty, only
+# the routing configuration is used. Set the same value on every node.
 hook = ""
-# PEM file with the authorities of which one must have signed the certificate of an https service. Empty means those of
-# the system. It is read when the node starts.
+# A PEM file of CA certificates for verifying an https service, read at startup. If empty, the
+# system's CA certificates are used.
 hook_ca_file = ""
-# Milliseconds that a new conversation waits for the answer, 10 to 2000. After that it goes as the floor plan says.
-hook_wait_ms = 300
+# How long a new conversation waits for the service to respond, in milliseconds, 10 to 2000. After
+# that, the routing configuration decides.
+hook_timeout_ms = 300
 "#;

@@ -1,8 +1,10 @@
-//! Control time as this node keeps it, leader or not.
-//! Promise: it never runs back while one node leads, and a new leader goes on where the one before it was, with the time
-//! between: what is to last for ten minutes lasts for ten, whoever counts them, and longer where the new leader has started since
-//! the last entry.
-//! Not here: how time is carried over (`conversation::CellClock`), `max(now, at)` (the machine).
+//! Control time: the logical clock that timestamps control group entries. Every replica tracks it,
+//! whether or not it leads.
+//!
+//! The clock never goes backward within one leader's term. A new leader continues from the previous
+//! leader's time plus the time elapsed since, so a ten-minute timeout still takes ten minutes
+//! across a failover. It takes longer if the new leader restarted after the last entry. `CellClock`
+//! in the `actors` crate implements the carry-over, and the state machine applies `max(now, at)`.
 
 use conversation::CellClock;
 use domain::ids::CellTime;
@@ -11,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::doors::millis;
 
-/// The clock of one replica of the control group.
+/// Tracks control time on one control group replica.
 pub(super) struct ControlClock {
     began: Instant,
     known: Mutex<Known>,
@@ -20,7 +22,7 @@ pub(super) struct ControlClock {
 #[derive(Default)]
 struct Known {
     clock: CellClock,
-    /// The last term for which the anchor was fixed.
+    /// The last term in which this replica anchored the clock as leader.
     led: Option<u64>,
 }
 
@@ -34,13 +36,14 @@ impl Default for ControlClock {
 }
 
 impl ControlClock {
-    /// Notes an entry that is applied here.
+    /// Records the term and timestamp of an entry that was applied locally.
     pub(super) fn heard(&self, term: u64, at: CellTime) {
         let mono_ms = millis(self.began.elapsed());
         self.known.lock().clock.heard(term, at, mono_ms);
     }
 
-    /// The time for the leader of a term, on a state at `now`.
+    /// Returns the timestamp for an entry proposed by the leader of `term`. The result is at least
+    /// `now`, the state machine's current time.
     pub(super) fn stamp(&self, term: u64, now: CellTime) -> CellTime {
         let mono_ms = millis(self.began.elapsed());
         let mut known = self.known.lock();
@@ -61,7 +64,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn time_goes_on_through_a_change_of_leader_though_nothing_is_written() {
+    async fn time_advances_across_leader_changes_without_writes() {
         let (first, second) = (ControlClock::default(), ControlClock::default());
         let written = first.stamp(1, CellTime(10_000));
         assert_eq!(written, CellTime(10_000));
@@ -73,6 +76,6 @@ mod tests {
         assert_eq!(second.stamp(2, written), CellTime(550_000));
         advance(Duration::from_secs(60)).await;
         assert_eq!(second.stamp(2, written), CellTime(610_000));
-        assert_eq!(first.stamp(3, written), CellTime(610_000), "it leads again");
+        assert_eq!(first.stamp(3, written), CellTime(610_000), "the first replica is leader again");
     }
 }

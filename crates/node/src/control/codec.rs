@@ -1,6 +1,7 @@
-//! The stored forms of control entries, snapshots and floor plans, by their names in `wire`.
-//! Promise: what one version wrote, a later one reads.
-//! Not here: the forms themselves (`wire`).
+//! Thin wrappers around the `codec` crate for control entries, snapshots and routing
+//! configurations.
+//!
+//! The formats are backward compatible: a later release can read whatever an earlier release wrote.
 
 use bytes::Bytes;
 use domain::control::{Control, ControlEntry, ControlParts};
@@ -24,12 +25,13 @@ pub(super) fn from_chunks(chunks: &[Bytes]) -> Result<Control, String> {
     wire::snapshot::decode_control(chunks).map_err(|error| error.to_string())
 }
 
-/// The plan that a text describes, or its faults.
+/// Parses a routing configuration, or returns its validation errors.
 pub(super) fn parse_floor(text: &str) -> Result<FloorPlan, Vec<PlanFault>> {
     api::plan_changes::parse(text)
 }
 
-/// The same, judged by where cells vote too.
+/// Parses a routing configuration and also validates its residency rules against the cells' current
+/// voter placement.
 pub(super) fn parse_placed(text: &str, parts: &ControlParts) -> Result<FloorPlan, Vec<PlanFault>> {
     api::plan_changes::parse_placed(text, |plan| parts.misplaced(plan))
 }
@@ -38,7 +40,7 @@ pub(super) fn print_floor(plan: &FloorPlan) -> String {
     wire::floor::render(plan)
 }
 
-/// The sample plan that ships with the program.
+/// Returns the sample routing configuration that ships with the binary.
 pub(crate) fn sample_floor() -> &'static str {
     wire::floor::SAMPLE
 }

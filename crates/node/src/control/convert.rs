@@ -1,6 +1,7 @@
-//! Requests to the control group as commands, its refusals as API refusals.
-//! Promise: total; the sentence is the machine's own.
-//! Not here: judging (`domain::control`).
+//! Converts API requests to control commands, and control group errors to API refusals.
+//!
+//! Every error has a mapping, and the message text comes from the state machine. The commands are
+//! validated in the `topology` crate.
 
 use api::errors::RefusalWith as _;
 use domain::cell::version::FIRST_VERSION;
@@ -15,20 +16,21 @@ use ports::ProposeError;
 use super::propose::ControlError;
 use crate::refuse::{self, field_invalid, refusal};
 
-/// The time zone of a site until its floor plan says another.
+/// A site's default time zone, used until the routing configuration sets one.
 const TIME_ZONE: &str = "UTC";
 
 pub(super) fn bad<'a>(field: &'a str) -> impl Fn(IdError) -> Refusal + 'a {
     move |error| field_invalid(field, error)
 }
 
-/// The refusal of a node that takes this cluster for another one.
+/// Builds the refusal for a node that belongs to a different cluster.
 pub(crate) fn wrong_cluster(ours: &str, theirs: &str) -> Refusal {
-    let message = format!("this is cluster {ours}, not {theirs}");
+    let message = format!("cluster ID mismatch: this is cluster {ours}, but the request is for cluster {theirs}");
     refusal(R::WrongCluster, message, 0)
 }
 
-/// A node's request to join, against the cluster's own id and profile.
+/// Converts a join request to a command, checking its cluster ID and defaulting its timing profile
+/// to the cluster's.
 pub(super) fn join(request: &JoinRequest, cluster: &Cluster) -> Result<Join, Refusal> {
     if !request.cluster_id.is_empty() && request.cluster_id != cluster.id.to_string() {
         return Err(wrong_cluster(&cluster.id.to_string(), &request.cluster_id));
@@ -36,7 +38,7 @@ pub(super) fn join(request: &JoinRequest, cluster: &Cluster) -> Result<Join, Ref
     let profile = match request.profile.as_str() {
         "" => cluster.profile,
         word => Profile::from_word(word)
-            .ok_or_else(|| field_invalid("profile", "is none of lan, regional, global"))?,
+            .ok_or_else(|| field_invalid("profile", "must be one of lan, regional, global"))?,
     };
     Ok(Join {
         request_id: RequestId::new(&request.request_id).map_err(bad("request_id"))?,
@@ -55,12 +57,12 @@ pub(super) fn join(request: &JoinRequest, cluster: &Cluster) -> Result<Join, Ref
     })
 }
 
-/// What a node says of its program; one that says nothing knows the first version.
+/// Converts a node's reported state machine version. An unset value (0) means the first version.
 fn machine(said: u32) -> MachineVersion {
     MachineVersion(said.max(FIRST_VERSION.0))
 }
 
-/// A site as the founder describes it.
+/// Builds the default profile for the site that bootstraps the cluster.
 pub(crate) fn site_profile(site: SiteId) -> SiteProfile {
     SiteProfile {
         site,
@@ -81,7 +83,8 @@ pub(super) fn announce(request: AnnounceRequest, profile: Profile) -> NodeAddres
     }
 }
 
-/// A member as the control state has it; what only the node itself knows is left empty.
+/// Builds a node's API view from the control state. Fields that only the node itself can report are
+/// left empty.
 pub(crate) fn node_view(id: NodeId, node: &domain::control::state::Node) -> NodeView {
     NodeView {
         node_id: id.0,
@@ -96,7 +99,7 @@ pub(crate) fn node_view(id: NodeId, node: &domain::control::state::Node) -> Node
     }
 }
 
-/// Who wants a node or a site empty.
+/// Builds the API view of a drain: the operator, the reason and the start time.
 pub(super) fn drained_view(drained: &Drained) -> DrainedView {
     DrainedView {
         staff: drained.by.to_string(),
@@ -105,7 +108,7 @@ pub(super) fn drained_view(drained: &Drained) -> DrainedView {
     }
 }
 
-/// What the caller reads when a control command was not done.
+/// Converts a failed control command to the refusal returned to the caller.
 pub(super) fn control_error(error: &ControlError) -> Refusal {
     match error {
         ControlError::Refused(refused) => control_refusal(refused),
@@ -119,7 +122,7 @@ pub(super) fn control_error(error: &ControlError) -> Refusal {
 fn propose_error(error: &ProposeError) -> Refusal {
     match error {
         ProposeError::NotLeader { leader } => refuse::not_leader(*leader),
-        ProposeError::Busy => refusal(R::ResourceExhausted, "too much is under way", 250),
+        ProposeError::Busy => refusal(R::ResourceExhausted, "too many control group requests are in progress; retry shortly", 250),
         ProposeError::NoRoom => refuse::disks_full(),
         ProposeError::TooLarge { bytes, limit } => too_large(*bytes, *limit),
         ProposeError::OutcomeUnknown => refuse::outcome_unknown(),
@@ -128,7 +131,7 @@ fn propose_error(error: &ProposeError) -> Refusal {
 }
 
 fn too_large(bytes: u64, limit: u64) -> Refusal {
-    let message = format!("the command has {bytes} bytes, the limit is {limit}");
+    let message = format!("the command is {bytes} bytes, which exceeds the limit of {limit} bytes");
     let mut refused = refusal(R::MessageTooLarge, message, 0);
     for (key, value) in [("bytes", bytes), ("limit", limit)] {
         refused.metadata.insert(key.to_owned(), value.to_string());
@@ -170,7 +173,7 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
     said
 }
 
-/// What the sentence names, for those who do not read sentences.
+/// Returns the values in a refusal's message as machine-readable metadata.
 fn values(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
     use ControlRefusal as C;
     match refused {

@@ -1,6 +1,8 @@
-//! An operator gives up a cell whose majority is gone for good.
-//! Promise: refused while a majority of its nodes answers, since those may serve it; a repeat is answered as the first time.
-//! Not here: what becomes of its customers and agents (`domain::control::given_up`), its replicas (`cells`).
+//! Handles an operator's request to abandon a cell that has permanently lost its quorum.
+//!
+//! The request is refused while a majority of the cell's voters is reachable, because they may
+//! still be serving it. The request is idempotent. The `topology` crate reassigns the cell's
+//! customers and agents, and the `cells` module removes its replicas.
 
 use domain::control::command::GiveUpCell;
 use domain::control::state::Cell;
@@ -41,7 +43,7 @@ impl ControlOwner {
         let names = answering.iter().filter_map(|id| parts.nodes.get(id));
         let names: Vec<&str> = names.map(|node| node.name.as_str()).collect();
         let message = format!(
-            "cell {} is not lost: {there} of the {all} nodes that vote in it answer ({})",
+            "cannot abandon cell {}: {there} of its {all} voters are reachable ({}), which is a quorum",
             cell.name,
             names.join(", ")
         );
@@ -49,12 +51,13 @@ impl ControlOwner {
     }
 }
 
-/// The cell of a name, also one that was given up: a repeat may come when it is gone.
+/// Looks up a cell by name. Includes abandoned cells, because a retry may arrive after the cell was
+/// abandoned.
 fn named(parts: &ControlParts, name: &str) -> Result<CellId, Refusal> {
     let mut all = parts.cells.keys().chain(parts.given_up.keys());
     let found = all.find(|id| parts.cell_name(**id) == name);
     found.copied().ok_or_else(|| {
         let names: Vec<&str> = parts.cells.values().map(|cell| &*cell.name).collect();
-        field_invalid("cell", format!("{name} is none of {}", names.join(", ")))
+        field_invalid("cell", format!("{name} does not exist; known cells: {}", names.join(", ")))
     })
 }

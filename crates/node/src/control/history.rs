@@ -1,8 +1,9 @@
-//! Earlier versions of the floor plan: listing them, and bringing the content of one into force again.
-//! Promise: a revert is a new version with old content, applied against the version that its author saw; a
-//! repeat of the same request gets the first answer, also where the version that it names is not kept any
-//! more by then.
-//! Not here: keeping versions (`domain::control`), applying (`owner`).
+//! Lists earlier versions of the routing configuration and reverts to one of them.
+//!
+//! A revert creates a new version with the old content, and succeeds only if the current version is
+//! the one that the caller expects. It is idempotent: a retry gets the original result even if the
+//! target version has since been evicted from the history. The `topology` crate stores the history,
+//! and the `handler` module applies configurations.
 
 use domain::control::ControlParts;
 use domain::control::reply::{ControlDone, RequestPlace};
@@ -18,11 +19,11 @@ use super::codec;
 use super::owner::{ControlOwner, staff};
 use crate::refuse;
 
-/// Lines of what a version changed.
+/// Maximum number of change summary lines listed per version.
 const CHANGES_SHOWN: usize = 8;
 
 impl ControlOwner {
-    /// The versions that are kept, newest first.
+    /// Lists the retained routing configuration versions, newest first.
     pub(super) async fn versions(&self) -> Result<ListFloorPlansResponse, Refusal> {
         self.barrier().await?;
         let parts = self.proposer.state().latest();
@@ -32,7 +33,7 @@ impl ControlOwner {
         })
     }
 
-    /// Brings the content of an earlier version into force.
+    /// Applies the content of an earlier routing configuration version as a new version.
     pub(super) async fn revert(
         &self,
         request: RevertFloorPlanRequest,
@@ -42,13 +43,13 @@ impl ControlOwner {
         let parts = self.proposer.state().latest();
         let wanted = |stored: &&std::sync::Arc<StoredPlan>| stored.version.0 == request.to_version;
         let Some(stored) = parts.plans.iter().find(wanted) else {
-            // Reverting to the oldest version that is kept pushes that one out.
+            // This may be a retry: reverting to the oldest retained version evicts that version.
             return match remembered(&parts, &request) {
                 Some(version) => Ok(RevertFloorPlanResponse {
                     version,
                     ..RevertFloorPlanResponse::default()
                 }),
-                None => Err(refuse::field_invalid("to_version", "is not kept any more")),
+                None => Err(refuse::field_invalid("to_version", "is not in the retained version history")),
             };
         };
         let apply = ApplyFloorPlanRequest {
@@ -69,7 +70,7 @@ impl ControlOwner {
     }
 }
 
-/// The version that an earlier request with this id brought into force.
+/// Returns the version created by an earlier request with the same request ID and author, if any.
 fn remembered(parts: &ControlParts, request: &RevertFloorPlanRequest) -> Option<u64> {
     let rows = &parts.requests.get(&RequestPlace::Plan)?.rows;
     let by = staff(&request.staff);
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_told_newest_first_with_what_each_changed() {
+    fn versions_are_listed_newest_first_with_their_changes() {
         let mut later = sample();
         later
             .agents
@@ -162,12 +163,12 @@ mod tests {
         );
         assert!(
             told[2].changes.is_empty(),
-            "the version before it is not kept"
+            "the preceding version is no longer retained"
         );
     }
 
     #[test]
-    fn a_repeat_is_known_by_its_id_and_its_author() {
+    fn retry_is_matched_by_request_id_and_author() {
         let mut parts = ControlParts::default();
         let row = RequestRow {
             principal: "lin".to_owned(),

@@ -1,6 +1,9 @@
-//! Where cells vote, for an operator who wants it otherwise.
-//! Promise: what is shown as wanted is what the nodes bring about.
-//! Not here: judging a layout (`domain::control`), moving votes (`members`).
+//! Handles operator requests to view, stage and apply the layout, which sets the sites at which
+//! each cell has voters.
+//!
+//! The desired placement in a response comes from the same function that the nodes use to move
+//! voters. The `topology` crate validates layouts, and the `members` module changes Raft
+//! membership.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +60,7 @@ impl ControlOwner {
             },
             Some(Change::Restore(version)) => LayoutChange::Restore { version: *version },
             Some(Change::Discard(_)) => LayoutChange::Discard,
-            None => return Err(field_invalid("change", "says nothing")),
+            None => return Err(field_invalid("change", "is required")),
         };
         let stage = ControlCommand::StageLayout(StageLayout {
             request_id: RequestId::new(&request.request_id).map_err(convert::bad("request_id"))?,
@@ -67,7 +70,7 @@ impl ControlOwner {
         match self.order(stage).await? {
             ControlDone::Layout { version } => Ok(StageLayoutResponse { version }),
             _ => Err(refuse::internal(
-                "a layout was answered with something else",
+                "unexpected reply to a layout command",
             )),
         }
     }
@@ -110,7 +113,7 @@ fn cell(parts: &ControlParts, name: &str) -> Result<CellId, Refusal> {
     let found = cells.find(|(_, cell)| cell.name == name);
     found.map(|(id, _)| *id).ok_or_else(|| {
         let names: Vec<&str> = parts.cells.values().map(|cell| &*cell.name).collect();
-        field_invalid("cell", format!("{name} is none of {}", names.join(", ")))
+        field_invalid("cell", format!("{name} does not exist; known cells: {}", names.join(", ")))
     })
 }
 

@@ -1,6 +1,8 @@
-//! The control machine behind its group: entries in, replies out, the newest state published.
-//! Promise: readers see the state between batches of entries, never inside one entry.
-//! Not here: deciding (`domain::control`), proposing (`propose`).
+//! Adapts the control state machine to Raft: applies committed entries and publishes the resulting
+//! state.
+//!
+//! State is published only between batches of entries, so readers never see a partially applied
+//! entry. The rules are in the `topology` crate, and the `propose` module submits entries.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use super::clock::ControlClock;
 use super::codec;
 use super::{PlanWatch, StateWatch};
 
-/// The machine that the control group applies its entries to.
+/// The state machine of the control group.
 pub(crate) struct ControlMachine {
     control: Control,
     clock: Arc<ControlClock>,
@@ -24,7 +26,8 @@ pub(crate) struct ControlMachine {
     plan: watch::Sender<Option<domain::plan::VersionedPlan>>,
 }
 
-/// An empty control machine and what it publishes.
+/// Creates an empty control state machine, with watches on its state and on the active routing
+/// configuration.
 pub(crate) fn control_machine() -> (ControlMachine, StateWatch, PlanWatch) {
     let (state, states) = watch::channel(Arc::default());
     let (plan, plans) = watch::channel(None);
@@ -70,7 +73,8 @@ impl Machine for ControlMachine {
                 self.clock.heard(at.term, entry.at);
                 self.control.apply(LogIndex(at.index), &entry).reply
             }
-            // A newer or damaged entry: this replica must not go on (design, rule 2).
+            // The entry is corrupt or was written by a newer release, so this replica must halt
+            // (design rule 2).
             Err(error) => {
                 let stop = conversation::unreadable(&format!("log entry {}", at.index), &error);
                 resume_unwind(Box::new(stop))
@@ -116,9 +120,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_meets_a_command_of_a_newer_program_stops_and_says_what_to_install() {
+    fn replica_halts_with_upgrade_advice_on_command_from_newer_release() {
         let (mut machine, _states, _plans) = control_machine();
-        // The format and a machine version; a command that this program lacks reads as none.
+        // Encodes only the format and a state machine version. A command that this release does not
+        // know decodes as absent.
         let newer = [8, 1, 32, NEWEST_VERSION.0 as u8 + 1];
         let at = Position { index: 1, term: 1 };
         let stopped = catch_unwind(AssertUnwindSafe(|| machine.apply(at, &newer)));

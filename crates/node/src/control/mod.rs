@@ -1,6 +1,9 @@
-//! The control group on this node: its machine, its owner, the duties of its leader.
-//! Promise: every node knows the newest state that reached it; only the leader changes it.
-//! Not here: decisions (`domain::control`), stored forms (`wire`).
+//! The control group on this node: its state machine, its request handlers and the leader's
+//! reconciliation tasks.
+//!
+//! Every node can read the latest control state that its replica has applied. Only the leader
+//! changes that state. The rules are in the `topology` crate, and the serialization formats are in
+//! the `codec` crate.
 
 mod clock;
 mod codec;
@@ -35,10 +38,10 @@ pub(crate) use convert::{node_view, wrong_cluster};
 pub(crate) use machine::{ControlMachine, control_machine};
 pub(crate) use propose::Proposer;
 
-/// Follows the control state as this node's replica has it.
+/// Watches the control state of the local replica.
 ///
-/// What is read is a state of its own, never a lock on the newest one: whoever held such a lock and read again
-/// while the next state waited to be written would wait for itself, with every thread behind it.
+/// Reads return a snapshot of the state and never a lock guard. A reader that held a guard and read
+/// again while a writer was waiting would deadlock, and block every other thread too.
 #[derive(Clone)]
 pub(crate) struct StateWatch {
     states: watch::Receiver<Arc<ControlParts>>,
@@ -46,22 +49,23 @@ pub(crate) struct StateWatch {
 }
 
 impl StateWatch {
-    /// The newest state.
+    /// Returns the latest state.
     pub(crate) fn latest(&self) -> Arc<ControlParts> {
         Arc::clone(&self.states.borrow())
     }
 
-    /// The newest state, which is no news from then on.
+    /// Returns the latest state and marks it as seen, so that `changed` waits for a newer one.
     pub(crate) fn seen(&mut self) -> Arc<ControlParts> {
         Arc::clone(&self.states.borrow_and_update())
     }
 
-    /// Resolves when there is a state that was not seen; fails once the replica is gone.
+    /// Waits for a state that has not been seen yet. Fails once the replica has stopped.
     pub(crate) async fn changed(&mut self) -> Result<(), RecvError> {
         self.states.changed().await
     }
 
-    /// Resolves with the first state that is as it is `wanted`; fails once the replica is gone.
+    /// Waits for a state that satisfies `wanted` and returns it. Fails once the replica has
+    /// stopped.
     pub(crate) async fn wait_for(
         &mut self,
         mut wanted: impl FnMut(&ControlParts) -> bool,
@@ -71,7 +75,7 @@ impl StateWatch {
     }
 }
 
-/// What follows from the control state alone: worked out once for each state, however often it is asked for.
+/// Caches a value derived from the control state, so that it is computed once per state.
 pub(crate) struct Derived<T> {
     last: Option<(Arc<ControlParts>, T)>,
 }
@@ -83,13 +87,14 @@ impl<T> Default for Derived<T> {
 }
 
 impl<T: Clone> Derived<T> {
-    /// What `derive` makes of this state.
+    /// Returns `derive(state)`, reusing the cached value if the state is unchanged.
     pub(crate) fn of(
         &mut self,
         state: &Arc<ControlParts>,
         derive: impl FnOnce(&ControlParts) -> T,
     ) -> T {
-        // A state that is kept here has its place in memory to itself.
+        // Pointer equality is sufficient: the cached `Arc` keeps the allocation alive, so no other
+        // state can have its address.
         if let Some((last, derived)) = &self.last
             && Arc::ptr_eq(last, state)
         {
@@ -101,7 +106,7 @@ impl<T: Clone> Derived<T> {
     }
 }
 
-/// States that no replica has applied.
+/// Lets tests supply states directly, without a replica.
 #[cfg(test)]
 impl From<watch::Receiver<Arc<ControlParts>>> for StateWatch {
     fn from(states: watch::Receiver<Arc<ControlParts>>) -> Self {
@@ -112,21 +117,21 @@ impl From<watch::Receiver<Arc<ControlParts>>> for StateWatch {
     }
 }
 
-/// Follows the floor plan in force as this node's replica has it.
+/// Watches the active routing configuration of the local control replica.
 pub(crate) type PlanWatch = watch::Receiver<Option<VersionedPlan>>;
 
-/// The number of the control group.
+/// The Raft group ID of the control group.
 pub(crate) const CONTROL_GROUP: u32 = 0;
-/// The control group's name for people, as `status` has it.
+/// The display name of the control group, as shown by `antiphon status`.
 pub const CONTROL_NAME: &str = "control";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// With a lock in the reader's hand this thread would wait for itself here.
+    /// This test would deadlock if the reader held a lock guard.
     #[test]
-    fn a_state_that_is_being_read_keeps_no_newer_one_out() {
+    fn holding_a_state_does_not_block_publishing_a_newer_one() {
         let (newest, states) = watch::channel(Arc::<ControlParts>::default());
         let states = StateWatch::from(states);
         let before = states.latest();
@@ -142,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_from_a_state_is_worked_out_anew_for_the_next_one_alone() {
+    fn derived_value_is_recomputed_only_when_the_state_changes() {
         let at = |wall_ms| {
             Arc::new(ControlParts {
                 wall_ms,

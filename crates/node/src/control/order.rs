@@ -1,6 +1,8 @@
-//! Emptying nodes and sites for an operator, and letting them serve again.
-//! Promise: answers when the control group has it in its log; the nodes follow.
-//! Not here: whether it may be (`domain::control`), what a drained node does (`drain`, `leads`).
+//! Handles operator requests to drain and resume nodes and sites.
+//!
+//! A request returns once the control group has committed it, and the affected nodes act on it
+//! asynchronously. The `topology` crate validates the request. The `drain` and `leader_balancer`
+//! modules carry it out.
 
 use domain::control::command::{Drain, Place, Resume};
 use domain::control::{ControlCommand, ControlDone, ControlParts};
@@ -39,14 +41,14 @@ impl ControlOwner {
         Ok(ResumeResponse {})
     }
 
-    /// What a request names, as the newest state knows it.
+    /// Resolves the node or site named in a request against the latest control state.
     async fn place(&self, asked: Option<&api::Place>) -> Result<Place, Refusal> {
         self.barrier().await?;
         let parts = self.proposer.state().latest();
         match asked.and_then(|asked| asked.place.as_ref()) {
             Some(api::place::Place::Node(name)) => named(&parts, name).map(Place::Node),
             Some(api::place::Place::Site(name)) => site(&parts, name).map(Place::Site),
-            None => Err(field_invalid("place", "names neither a node nor a site")),
+            None => Err(field_invalid("place", "must name a node or a site")),
         }
     }
 
@@ -56,11 +58,11 @@ impl ControlOwner {
     }
 }
 
-/// The site of a name.
+/// Looks up a site by name.
 pub(super) fn site(parts: &ControlParts, name: &str) -> Result<SiteId, Refusal> {
     let known = parts.sites.keys().find(|site| site.as_str() == name);
     known.cloned().ok_or_else(|| {
         let sites: Vec<&str> = parts.sites.keys().map(SiteId::as_str).collect();
-        field_invalid("site", format!("{name} is none of {}", sites.join(", ")))
+        field_invalid("site", format!("{name} does not exist; known sites: {}", sites.join(", ")))
     })
 }

@@ -1,7 +1,8 @@
-//! The owner of the control group: answers what edges and nodes ask of it.
-//! Promise: changes are made by the leader alone; a floor plan is applied against the version that
-//! its author saw, and the answer lists the cells that had adopted it.
-//! Not here: deciding (`domain::control`), adopting (`conversation`).
+//! Handles requests that edges and other nodes send to the control group's leader.
+//!
+//! Only the leader makes changes. A routing configuration is applied only if the current version is
+//! the one that the caller expects, and the response lists the cells that have adopted it. The
+//! rules are in the `topology` crate, and the `actors` crate implements adoption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,20 +27,20 @@ use crate::cells::Cells;
 use crate::error::NodeError;
 use crate::refuse::{self, refusal};
 
-/// `apply` waits this long for the cells to adopt the plan.
+/// Maximum time that `apply_routing_config` waits for the cells to adopt a new configuration.
 const ADOPTION_WAIT: Duration = Duration::from_secs(10);
-/// The answer must reach the caller before its own deadline.
+/// Time reserved for the response to reach the caller before the caller's deadline.
 const ADOPTION_MARGIN: Duration = Duration::from_millis(500);
-/// Who applies a plan when the caller does not say.
+/// The author recorded for a change when the request does not name one.
 const NOBODY: &str = "operator";
 
-/// Answers calls to the control group on this node.
+/// Handles control group requests on this node.
 pub(crate) struct ControlOwner {
     pub(crate) proposer: Proposer,
     pub(crate) cells: Cells,
 }
 
-/// Whether a text is a floor plan that can be applied.
+/// Checks that `text` is a valid routing configuration.
 pub(crate) fn check_floor(text: &str) -> Result<(), NodeError> {
     match codec::parse_floor(text) {
         Ok(_) => Ok(()),
@@ -94,13 +95,13 @@ impl Door for ControlOwner {
                 self.announce(request).await.map(Response::Announce)
             }
             _ => Err(refuse::internal(
-                "the control group was asked for what a cell does",
+                "a cell request was sent to the control group",
             )),
         }
     }
 
     async fn open(&self, _first: ForwardUp) -> Result<Opened, Refusal> {
-        Err(refuse::internal("the control group has no streams"))
+        Err(refuse::internal("the control group does not support streams"))
     }
 }
 
@@ -111,7 +112,7 @@ impl ControlOwner {
             Err(ReadError::NotLeader { leader }) => Err(refuse::not_leader(leader)),
             Err(ReadError::QuorumLost) => Err(refusal(
                 ErrorReason::QuorumLost,
-                "no quorum can be reached",
+                "the control group cannot reach a quorum",
                 1_000,
             )),
             Err(ReadError::Stopped { .. }) => Err(refuse::not_leader(None)),
@@ -137,7 +138,7 @@ impl ControlOwner {
                 })
             }
             None if request.version == 0 => Ok(GetFloorPlanResponse::default()),
-            None => Err(refuse::field_invalid("version", "is not kept any more")),
+            None => Err(refuse::field_invalid("version", "is not in the retained version history")),
         }
     }
 
@@ -152,7 +153,7 @@ impl ControlOwner {
             .await
             .map_err(|error| convert::control_error(&error))?;
         let ControlDone::Joined { node } = done else {
-            return Err(refuse::internal("a join was answered with something else"));
+            return Err(refuse::internal("unexpected reply to a join command"));
         };
         let parts = self.proposer.state().latest();
         Ok(JoinResponse {
@@ -223,7 +224,7 @@ impl ControlOwner {
             .await
             .map_err(|error| convert::control_error(&error))?;
         let ControlDone::PlanApplied { version, .. } = done else {
-            return Err(refuse::internal("a plan was answered with something else"));
+            return Err(refuse::internal("unexpected reply to a routing configuration command"));
         };
         let latest = deadline.checked_sub(ADOPTION_MARGIN).unwrap_or(deadline);
         let until = latest.min(Instant::now() + ADOPTION_WAIT);
@@ -238,7 +239,7 @@ impl ControlOwner {
     }
 }
 
-/// Who asks, as the record has it.
+/// Returns the author to record for a request: the given staff ID, or the default if it is empty.
 pub(super) fn staff(said: &str) -> &str {
     match said {
         "" => NOBODY,

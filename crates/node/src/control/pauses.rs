@@ -1,7 +1,8 @@
-//! Queues that supervisors have paused, at a cell that is about to run.
-//! Promise: from the moment at which it runs, a cell pauses what the cells pause that ran before it, and nothing that they
-//! have resumed meanwhile.
-//! Not here: pausing a queue in all cells that there are (`api::edge`), what the floor plan pauses (each cell adopts it).
+//! Copies supervisors' queue pauses to a new cell before it starts running.
+//!
+//! From the moment it runs, a new cell pauses the queues that are paused in the existing cells, and
+//! none that were resumed there in the meantime. The API edge pauses a queue across existing cells.
+//! Pauses set in the routing configuration are not copied, because each cell adopts those itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,16 +18,19 @@ use tokio::time::timeout;
 
 use super::reconcile::{Reconciler, SYSTEM};
 
-/// A cell that has not told its queues by then is passed over if another one has.
+/// Timeout for a cell to list its queues. A cell that times out is skipped if another cell
+/// responded.
 const TELL_WAIT: Duration = Duration::from_secs(2);
-/// Why a queue goes on that was paused here after supervisors had resumed it.
-const RESUMED: &str = "it was resumed in all other cells";
+/// The reason recorded when undoing a copied pause because supervisors have since resumed the
+/// queue.
+const RESUMED: &str = "the queue was resumed in all other cells";
 
-/// Queues that supervisors have paused, with who did it and why.
+/// Queues that supervisors have paused, by name, with the supervisor and the reason.
 type Paused = BTreeMap<String, QueueSteered>;
 
 impl Reconciler {
-    /// Pauses in a new cell what is paused elsewhere. An attempt that is cut short leaves the next one less to do.
+    /// Pauses the queues in a new cell that are paused in the other cells. An interrupted attempt
+    /// keeps its progress.
     pub(super) async fn pause_as_elsewhere(&self, new: CellId) -> Result<(), String> {
         let mut ours = BTreeSet::new();
         loop {
@@ -35,17 +39,18 @@ impl Reconciler {
                 return Ok(());
             }
             let here = self.paused_in(new).await;
-            let here = here.ok_or("the new cell does not say which queues it pauses")?;
+            let here = here.ok_or("the new cell did not report its paused queues")?;
             let acts = acts(&elsewhere, &here, &mut ours);
             if acts.is_empty() {
                 return Ok(());
             }
-            // Side by side: each takes a round trip and a commit.
+            // Run concurrently, because each action costs a round trip and a commit.
             let acting = acts.into_iter().map(|act| self.act_once(new, act));
             for acted in join_all(acting).await {
                 acted?;
             }
-            // A supervisor may have resumed one since the others were asked, and found nothing to resume here.
+            // Check again. A supervisor may have resumed a queue after the other cells were queried
+            // but before it was paused here.
         }
     }
 
@@ -68,15 +73,16 @@ impl Reconciler {
         match self.cells.ask_leader(new, request).await {
             Ok(_) => Ok(()),
             Err(refusal) => match refusal.reason() {
-                // A supervisor was quicker.
+                // A supervisor already made the same change.
                 ErrorReason::QueuePaused | ErrorReason::QueueNotPaused => Ok(()),
-                // The cell may not have adopted the floor plan yet.
+                // The cell may not have adopted the routing configuration yet.
                 _ => Err(refusal.message),
             },
         }
     }
 
-    /// What supervisors have paused in the cells that run, as far as the floor plan still has it.
+    /// Returns the queues that supervisors have paused in the running cells, omitting those that
+    /// are no longer in the routing configuration.
     async fn paused_before(&self, new: CellId) -> Result<Paused, String> {
         let parts = self.proposer.state().latest();
         let others = parts.cells.iter();
@@ -88,9 +94,10 @@ impl Reconciler {
             }
         });
         let told = join_all(asking).await;
-        // One whose majority is gone may never answer again, and the new cell is to run. One that elects its leader does.
+        // A cell that lost its quorum may never respond and must not block the new cell. A cell
+        // that is only electing a leader will respond, so retry.
         if !told.iter().any(Result::is_ok) && told.contains(&Err(true)) {
-            return Err("no cell that runs says which queues are paused".to_owned());
+            return Err("no running cell reported its paused queues".to_owned());
         }
         let plan = parts.plans.last().map(|stored| &stored.plan);
         let is_planned = |queue: &str| {
@@ -106,7 +113,8 @@ impl Reconciler {
         Ok(all)
     }
 
-    /// What supervisors have paused in a cell; `None` if it does not say so in time.
+    /// Returns the queues that supervisors have paused in a cell, or `None` if it does not respond
+    /// in time.
     async fn paused_in(&self, cell: CellId) -> Option<Paused> {
         let asked = Request::ListQueues(ListQueuesRequest::default());
         let told = timeout(TELL_WAIT, self.cells.ask_leader(cell, asked)).await;
@@ -122,15 +130,18 @@ impl Reconciler {
     }
 }
 
-/// What a new cell is told.
+/// A pause or resume to apply to the new cell.
 #[derive(Debug, PartialEq)]
 enum Act {
     Pause(String, QueueSteered),
     Resume(String),
 }
 
-/// What makes a new cell pause the same as the others. Of what it pauses alone only that is resumed which was paused here
-/// before, and is in `ours`: all else is a supervisor's word on its way to the others.
+/// Computes the actions that make a new cell's pauses match those of the other cells.
+///
+/// A queue that is paused only in the new cell is resumed only if this procedure paused it, as
+/// tracked in `ours`. Any other such pause is a supervisor's request that has not reached the other
+/// cells yet.
 fn acts(elsewhere: &Paused, here: &Paused, ours: &mut BTreeSet<String>) -> Vec<Act> {
     let missing = elsewhere.iter();
     let missing = missing.filter(|(queue, _)| !here.contains_key(*queue));
@@ -161,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cell_is_told_only_what_it_does_not_pause_yet() {
+    fn only_missing_pauses_are_copied_to_a_new_cell() {
         let mut ours = BTreeSet::new();
         let told = acts(&paused(&["a", "b", "c"]), &paused(&["b"]), &mut ours);
         assert_eq!(told, [pause("a"), pause("c")]);
@@ -170,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_that_came_after_its_queue_was_resumed_everywhere_is_taken_back() {
+    fn copied_pause_is_undone_if_the_queue_was_resumed_elsewhere() {
         let mut ours = BTreeSet::new();
         acts(&paused(&["a", "b"]), &paused(&[]), &mut ours);
         let here = paused(&["a", "b", "new"]);

@@ -1,6 +1,8 @@
-//! Proposing to the control group as its leader.
-//! Promise: entries carry control time, and every node that stays can read them.
-//! Not here: what is proposed (`owner`, `reconcile`), how time is kept (`clock`).
+//! Proposes commands to the control group on its leader.
+//!
+//! Every entry is stamped with control time (see the `clock` module), and is proposed only if every
+//! node that is not being decommissioned can decode it. The commands come from the `handler` and
+//! `reconcile` modules.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use runtime::Env;
 
 use super::{StateWatch, codec};
 
-/// The right to propose, where this node leads. Cheap to clone.
+/// Proposes control commands while this node is the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     group: Arc<dyn Group<ControlReply>>,
@@ -21,7 +23,8 @@ pub(crate) struct Proposer {
     env: Env,
 }
 
-/// Why a command has no reply of the machine, or its "no".
+/// The reason a control command failed: it was refused, a node is too old for it, or Raft could not
+/// commit it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ControlError {
     #[error(transparent)]
@@ -45,17 +48,17 @@ impl Proposer {
         &self.state
     }
 
-    /// The wall clock, Unix milliseconds, for display.
+    /// Returns the wall clock time in Unix milliseconds, for display only.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.env.clock.now_ms()
     }
 
-    /// Control time, where this node leads.
+    /// Returns the current control time. Valid only on the leader.
     pub(crate) fn now(&self) -> CellTime {
         self.stamp(self.group.leadership().borrow().term)
     }
 
-    /// Proposes in the present term and gives the machine's answer.
+    /// Proposes a command in the current term and returns the state machine's reply.
     pub(crate) async fn propose(
         &self,
         command: ControlCommand,

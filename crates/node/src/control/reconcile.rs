@@ -1,6 +1,8 @@
-//! The duties of the control group's leader: does what `step` decides until nothing is left.
-//! Promise: level-triggered; a duty that fails is tried again after a pause, others meanwhile.
-//! Not here: deciding what is due (`step`).
+//! The control group leader's reconciliation loop: runs the actions chosen by the `step` module
+//! until none remain.
+//!
+//! The loop is level-triggered. A failed action is retried after a delay, and other actions can run
+//! in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -35,24 +37,25 @@ use crate::found::Founding;
 use crate::join::Advertised;
 use crate::members::member;
 
-/// How often the leader looks when nothing is heard.
+/// Polling interval while the control state does not change.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How often it looks while the cluster forms.
+/// Polling interval while the cluster is forming.
 const LOOK_EVERY_FORMING: Duration = Duration::from_millis(10);
-/// One duty may take this long.
+/// Timeout for one action.
 const DUTY_WAIT: Duration = Duration::from_secs(5);
-/// A node that was tried in vain rests this long.
+/// Backoff after a failed action on a node, and the minimum delay between region moves.
 const REST: Duration = Duration::from_secs(2);
-/// A member that answered the leader within this time is there.
+/// A member counts as responsive if it acknowledged the leader within this many milliseconds.
 const FRESH_MS: u64 = 1_000;
-/// Entries that a learner may trail when it becomes a voter.
+/// Maximum replication lag, in entries, at which a learner can be promoted to voter.
 const TRAIL_MAX: u64 = 1_000;
-/// How often cells are asked whether agents who belong elsewhere are free: they go at the end of a shift.
+/// Interval for asking cells to release idle agents that belong in another cell. Such agents move
+/// at the end of a shift.
 const AGENTS_EVERY: Duration = Duration::from_secs(5);
-/// Who asks for what the leader does by itself.
+/// The author recorded for commands that the leader issues automatically.
 pub(crate) const SYSTEM: &str = "antiphon";
 
-/// What the duties need.
+/// Drives the cluster toward its desired state while this node leads the control group.
 pub(crate) struct Reconciler {
     pub(crate) env: Env,
     pub(crate) group: GroupHandle<ControlMachine>,
@@ -66,23 +69,25 @@ pub(crate) struct Reconciler {
     pub(crate) before: Before,
 }
 
-/// What is remembered from one look to the next.
+/// State that the reconciler keeps between passes.
 #[derive(Default)]
 pub(crate) struct Before {
-    /// Nodes that were tried in vain, and until when they rest.
+    /// Nodes for which an action failed, with the end of each node's backoff.
     resting: BTreeMap<u64, Instant>,
-    /// When it was looked last whether cells should let agents go.
+    /// The last time that cells were asked to release agents.
     agents_asked: Option<Instant>,
-    /// No region is moved before: one at a time, and not again at once where it was in vain.
+    /// The earliest time for the next region move. Regions move one at a time, and a failed move is
+    /// not retried immediately.
     regions_from: Option<Instant>,
-    /// The cells whose members are to change.
+    /// The cells that have a pending membership change.
     changing: Derived<Vec<CellId>>,
-    /// With which state, and what was seen beside it, there was nothing to do last.
+    /// The control state and observation of the last pass that found nothing to do.
     settled: Option<(Arc<ControlParts>, Seen)>,
 }
 
 impl Before {
-    /// Whether there was nothing to do with the same before: what is next follows from that alone.
+    /// Returns true if an earlier pass found nothing to do for the same inputs. The next action
+    /// depends only on these inputs.
     fn was_settled(&self, parts: &Arc<ControlParts>, seen: &Seen) -> bool {
         let settled = self.settled.as_ref();
         settled.is_some_and(|(then, saw)| Arc::ptr_eq(then, parts) && saw == seen)
@@ -90,7 +95,7 @@ impl Before {
 }
 
 impl Reconciler {
-    /// Runs until `stop`.
+    /// Runs the reconciliation loop until `stop` is canceled.
     pub(crate) async fn run(mut self, stop: Stop) {
         tokio::select! {
             biased;
@@ -127,7 +132,7 @@ impl Reconciler {
         }
     }
 
-    /// Does the next thing. Whether there was one and it was done.
+    /// Runs the next action. Returns true if there was one and it succeeded.
     async fn turn(&mut self) -> bool {
         let seen = self.look().await;
         let parts = self.proposer.state().latest();
@@ -151,11 +156,11 @@ impl Reconciler {
         let said = format!("{action:?}");
         match timeout(DUTY_WAIT, self.act(action)).await {
             Ok(Ok(())) => {
-                tracing::info!(action = said, "the control group's leader acted");
+                tracing::info!(action = said, "completed a reconciliation action");
                 true
             }
             Ok(Err(reason)) => self.failed(node, &said, &reason),
-            Err(_) => self.failed(node, &said, "no answer in time"),
+            Err(_) => self.failed(node, &said, "timed out"),
         }
     }
 
@@ -163,7 +168,7 @@ impl Reconciler {
         tracing::warn!(
             action,
             reason,
-            "a duty of the control group's leader failed"
+            "a reconciliation action failed and will be retried"
         );
         if let Some(node) = node {
             self.before.resting.insert(node, Instant::now() + REST);
@@ -189,7 +194,8 @@ impl Reconciler {
         }
     }
 
-    /// Has the cells let agents go who are free and belong elsewhere; those who have gone.
+    /// Asks the cells to release idle agents that belong in another cell, and returns the released
+    /// agents.
     async fn let_go(&mut self) -> Vec<(AgentId, LogIndex)> {
         if self
             .before
@@ -204,25 +210,28 @@ impl Reconciler {
             let asked = GiveAgents { agents };
             self.gone_from(cell, asked)
         });
-        // Side by side: a cell without a leader takes its whole patience to answer.
+        // Run concurrently, because a call to a leaderless cell blocks for its full timeout.
         join_all(asking).await.concat()
     }
 
-    /// Those of the asked agents whom the cell has let go: none if it does not answer.
+    /// Asks one cell to release agents and returns those that it released. Returns an empty list if
+    /// the call fails.
     async fn gone_from(&self, cell: CellId, asked: GiveAgents) -> Vec<(AgentId, LogIndex)> {
         let request = Request::GiveAgents(give_agents_to_wire(&asked));
-        let Ok(Response::GiveAgents(said)) = self.cells.ask_leader(cell, request).await else {
+        let Ok(Response::GiveAgents(response)) = self.cells.ask_leader(cell, request).await else {
             return Vec::new();
         };
-        let said: BTreeSet<String> = said.agents.into_iter().collect();
+        let released: BTreeSet<String> = response.agents.into_iter().collect();
         let of_cell = asked.agents.into_iter();
         of_cell
-            .filter(|(agent, _)| said.contains(agent.as_str()))
+            .filter(|(agent, _)| released.contains(agent.as_str()))
             .collect()
     }
 
-    /// The cell `to` has the region's customers when this returns. One that was given up has nothing to say of them: those that had
-    /// them before say who has something open.
+    /// Moves a region's customers from cell `from` to cell `to`.
+    ///
+    /// If `from` was abandoned it cannot list the customers with open conversations, so the cells
+    /// that served the region earlier supply that list.
     async fn move_region(&self, region: SiteId, from: CellId, to: CellId) -> Result<(), String> {
         let parts = self.proposer.state().latest();
         let give = |earlier| {
@@ -254,7 +263,8 @@ impl Reconciler {
         self.propose(moved).await
     }
 
-    /// Cells that are not marked as running and whose leader has heard every member.
+    /// Returns the cells that are not yet marked as running and whose leader has replicated to
+    /// every member.
     async fn complete(&self) -> BTreeSet<CellId> {
         let parts = self.proposer.state().latest();
         let mut complete = BTreeSet::new();
@@ -266,7 +276,7 @@ impl Reconciler {
         complete
     }
 
-    /// Who votes in the cells whose members are to change.
+    /// Returns the current voters of each cell that has a pending membership change.
     async fn cell_voters(&mut self) -> BTreeMap<CellId, BTreeSet<u64>> {
         let parts = self.proposer.state().latest();
         let mut found = BTreeMap::new();
@@ -287,7 +297,7 @@ impl Reconciler {
             Action::Found => self.propose(self.found()?).await,
             Action::FirstPlan => self.propose(self.first_plan()?).await,
             Action::AddLearner(node) => {
-                let member = self.member(node).ok_or("the node is gone")?;
+                let member = self.member(node).ok_or("the node is not in the control state")?;
                 self.group
                     .add_learner(node.0, member)
                     .await
@@ -328,13 +338,14 @@ impl Reconciler {
     fn member(&self, node: NodeId) -> Option<Member> {
         let parts = self.proposer.state().latest();
         let found = parts.nodes.get(&node)?;
-        // Replication begins at once: it must not race the task that follows addresses.
+        // Replication starts immediately, so set the address here to avoid racing with the address
+        // watcher.
         self.directory.set(node.0, found.addresses.peer.clone());
         member(&parts, node)
     }
 
     fn found(&self) -> Result<ControlCommand, String> {
-        let founding = self.founding.as_ref().ok_or("this node founded nothing")?;
+        let founding = self.founding.as_ref().ok_or("this node did not bootstrap the cluster")?;
         let site = SiteId::new(&self.identity.site).map_err(|error| error.to_string())?;
         Ok(ControlCommand::Found(Found {
             cluster: ClusterId::new(&self.identity.cluster_id)
@@ -354,9 +365,9 @@ impl Reconciler {
     }
 
     fn first_plan(&self) -> Result<ControlCommand, String> {
-        let founding = self.founding.as_ref().ok_or("this node founded nothing")?;
+        let founding = self.founding.as_ref().ok_or("this node did not bootstrap the cluster")?;
         let plan =
-            codec::parse_floor(&founding.floor).map_err(|_| "the first floor plan has faults")?;
+            codec::parse_floor(&founding.floor).map_err(|_| "the initial routing configuration is invalid")?;
         Ok(ControlCommand::ApplyPlan(ApplyPlan {
             request_id: request_id("first-plan")?,
             by: system()?,
@@ -369,13 +380,13 @@ impl Reconciler {
         if known && self.founding.is_some() {
             match Founding::done(&self.env, &self.dir).await {
                 Ok(()) => self.founding = None,
-                Err(error) => tracing::warn!(%error, "the founding file cannot be removed"),
+                Err(error) => tracing::warn!(%error, "failed to remove the bootstrap file"),
             }
         }
     }
 }
 
-/// Members that have not answered of late or are far behind.
+/// Returns the learners that have not responded recently or lag too far behind.
 fn silent(status: &GroupStatus) -> impl Iterator<Item = u64> + '_ {
     let there = |node: u64, matched: u64, ack_ms: Option<u64>| {
         let near = status.last_log.saturating_sub(matched) <= TRAIL_MAX;
@@ -388,7 +399,8 @@ fn silent(status: &GroupStatus) -> impl Iterator<Item = u64> + '_ {
         .map(|one| one.node)
 }
 
-/// Sites may have names that no request id can hold; a cell has a number.
+/// Builds the command that creates a cell. The request ID uses the cell ID, because a site name may
+/// not be valid in a request ID.
 fn create_cell(id: CellId, cell: NewCell) -> Result<ControlCommand, String> {
     Ok(ControlCommand::CreateCell(CreateCell {
         request_id: request_id(&format!("create-cell-{id}"))?,

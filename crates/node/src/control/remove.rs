@@ -1,6 +1,8 @@
-//! An operator takes a node out.
-//! Promise: the answer names who takes over which vote; a repeat has the first answer, also when the node has gone.
-//! Not here: whether it may go (`domain::control`), moving the votes (`reconcile`, `members`).
+//! Handles an operator's request to decommission a node.
+//!
+//! The response names the nodes that take over its votes. The request is idempotent, even after the
+//! node has been removed. The `topology` crate validates it, and the `reconcile` and `members`
+//! modules move the voters.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +44,8 @@ impl ControlOwner {
     }
 }
 
-/// The living node of a name, else the last one that had it: a repeat may come when the node has gone.
+/// Looks up a node by name. Prefers a current member and falls back to the last removed node with
+/// that name, because a retry may arrive after the removal.
 pub(super) fn named(parts: &ControlParts, name: &str) -> Result<NodeId, Refusal> {
     let of_name = || {
         let nodes = parts.nodes.iter();
@@ -51,12 +54,13 @@ pub(super) fn named(parts: &ControlParts, name: &str) -> Result<NodeId, Refusal>
     let living = of_name().find(|(_, node)| node.removed_wall_ms.is_none());
     let found = living.or_else(|| of_name().next_back()).map(|(id, _)| *id);
     found.ok_or_else(|| {
-        let message = format!("no node is called {name}");
+        let message = format!("node {name} does not exist; run `antiphon status` to list the nodes");
         refusal(ErrorReason::NodeNotFound, message, 0).with("node", name)
     })
 }
 
-/// Who takes over which vote.
+/// Lists the nodes that will become voters in each group as a result of the change from `before` to
+/// `after`.
 pub(super) fn passed_on(before: &ControlParts, after: &ControlParts) -> Vec<VotePassedOn> {
     let voters = |parts| control_voters(parts).into_values().collect::<BTreeSet<_>>();
     let of_control = voters(after).difference(&voters(before)).copied().collect();
@@ -66,7 +70,7 @@ pub(super) fn passed_on(before: &ControlParts, after: &ControlParts) -> Vec<Vote
         let wanted = wanted_voters(after, *id);
         votes.push((&cell.name, wanted.difference(&members).copied().collect()));
     }
-    let named = |(group, nodes): (&str, Vec<NodeId>)| {
+    let to_replacements = |(group, nodes): (&str, Vec<NodeId>)| {
         let nodes = nodes.into_iter().filter_map(|id| after.nodes.get(&id));
         let passed = nodes.map(|node| VotePassedOn {
             group: group.to_owned(),
@@ -74,5 +78,5 @@ pub(super) fn passed_on(before: &ControlParts, after: &ControlParts) -> Vec<Vote
         });
         passed.collect::<Vec<_>>()
     };
-    votes.into_iter().flat_map(named).collect()
+    votes.into_iter().flat_map(to_replacements).collect()
 }

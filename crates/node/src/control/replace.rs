@@ -1,6 +1,8 @@
-//! An operator has others take over for good what a site had.
-//! Promise: where the site's own new nodes take over, none goes that anybody hears; asked again it changes nothing more.
-//! Not here: whether it may be (`domain::control`), moving the votes (`reconcile`, `members`).
+//! Handles an operator's request to permanently replace a lost site.
+//!
+//! If new nodes at the same site take over, only nodes that no peer can reach are decommissioned.
+//! Repeating the request changes nothing further. The `topology` crate validates it, and the
+//! `reconcile` and `members` modules move the voters.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +57,7 @@ impl ControlOwner {
     }
 }
 
-/// The nodes of a site, and whether each is on its way out.
+/// Returns the nodes of a site, each with a flag that is true if it is being decommissioned.
 fn nodes_of<'p>(
     parts: &'p ControlParts,
     site: &'p SiteId,

@@ -1,7 +1,9 @@
-//! Watching over sites and their nodes: the control group's leader asks who hears whom, and declares what lasts, and how far
-//! sites are.
-//! Promise: costs no call while this node hears every other and all sites are up; what is declared outlives the leader.
-//! Not here: the judgement (`domain::control::sites`).
+//! Site health monitoring. The control group's leader collects reachability reports, and commits
+//! lasting changes in site health, node absence and round-trip times.
+//!
+//! The monitor makes no calls while all sites are up and the leader is connected to every node. Its
+//! conclusions are stored in the control state, so they survive a leader change. The `topology`
+//! crate contains the rules for evaluating the reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,12 +28,12 @@ use super::{ControlMachine, Proposer};
 use crate::doors::{Doors, millis};
 use crate::status::Notes;
 
-/// How often the leader looks.
+/// Interval between health checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// No site is waited for longer.
+/// Timeout for one site's reachability report.
 const ASK_WAIT: Duration = Duration::from_millis(800);
 
-/// What the leader needs to watch over sites.
+/// Monitors site health while this node leads the control group.
 pub(crate) struct Sites {
     pub(crate) node: NodeId,
     pub(crate) group: GroupHandle<ControlMachine>,
@@ -41,7 +43,7 @@ pub(crate) struct Sites {
 }
 
 impl Sites {
-    /// Declares how sites are, while this node leads, until `stop`.
+    /// Runs the monitor until `stop` is canceled. It is idle while this node is not the leader.
     pub(crate) async fn run(self, stop: Stop) {
         stop.unless(self.watch()).await;
     }
@@ -91,7 +93,7 @@ impl Sites {
     async fn measured(&self, (site, away_ms): (SiteId, Away)) {
         let measured = ControlCommand::MeasureSite { site, away_ms };
         if let Err(error) = self.proposer.propose(measured).await {
-            tracing::debug!(%error, "how far a site is was not recorded");
+            tracing::debug!(%error, "failed to record a site's round-trip times");
         }
     }
 
@@ -106,7 +108,8 @@ impl Sites {
         all_up && parts.living_nodes().all(|(id, _)| self.hears(id))
     }
 
-    /// What one node of each site hears: this one, and of every other site the first that answers this one.
+    /// Collects the set of reachable nodes from one node per site: this node for its own site, and
+    /// the first connected node for every other site.
     async fn heard(&self, parts: &ControlParts) -> Heard {
         let mut asked: BTreeMap<&SiteId, NodeId> = BTreeMap::new();
         for (id, node) in parts.living_nodes().filter(|(id, _)| self.hears(*id)) {
@@ -126,10 +129,11 @@ impl Sites {
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    /// Does for a site what an operator would do with `site open`, once after each time that it was declared up.
+    /// Fails back to a recovered site, as `antiphon site resume` would. Takes effect once each time
+    /// the site is declared up.
     async fn give_back(&self, parts: &ControlParts, site: SiteId) {
         let name = site.to_string();
-        // A site's name may be longer than a request id: its place among the sites stands for it.
+        // A site name may be too long for a request ID, so use the site's index instead.
         let at = parts.sites.range(..&site).count();
         let since = parts.sites.get(&site).map_or(0, |site| site.since_wall_ms);
         let request_id = request_id(&format!("failback-{at}-{since}"));
@@ -142,16 +146,16 @@ impl Sites {
             place: Place::Site(site),
         });
         match self.proposer.propose(given).await {
-            Ok(_) => tracing::warn!(site = name, "a site that was down has its work back"),
-            Err(error) => tracing::warn!(site = name, %error, "a site does not have its work back"),
+            Ok(_) => tracing::warn!(site = name, "failed back to a recovered site"),
+            Err(error) => tracing::warn!(site = name, %error, "could not fail back to a recovered site"),
         }
     }
 
     async fn declare_node(&self, node: NodeId, absent: bool) {
         let declared = ControlCommand::DeclareNode { node, absent };
         match self.proposer.propose(declared).await {
-            Ok(_) => tracing::warn!(%node, absent, "a node is declared"),
-            Err(error) => tracing::warn!(%node, absent, %error, "a node is not declared"),
+            Ok(_) => tracing::warn!(%node, absent, "recorded a change in node absence"),
+            Err(error) => tracing::warn!(%node, absent, %error, "failed to record a change in node absence"),
         }
     }
 
@@ -159,15 +163,16 @@ impl Sites {
         let (name, said) = (site.to_string(), format!("{state:?}"));
         let declared = ControlCommand::DeclareSite { site, state };
         match self.proposer.propose(declared).await {
-            Ok(_) => tracing::warn!(site = name, state = said, "a site is declared"),
+            Ok(_) => tracing::warn!(site = name, state = said, "recorded a change in site health"),
             Err(error) => {
-                tracing::warn!(site = name, state = said, %error, "a site is not declared")
+                tracing::warn!(site = name, state = said, %error, "failed to record a change in site health")
             }
         }
     }
 }
 
-/// Adds to the counters of sites how each site is. `isolated` is the own site of a node that reaches no majority.
+/// Adds each site's health to the per-site statistics in `views`. `isolated` is this node's site if
+/// this node cannot reach a quorum.
 pub(crate) fn show(parts: &ControlParts, isolated: Option<&str>, views: &mut Vec<SiteView>) {
     for (id, site) in parts.living_sites() {
         let at = views.binary_search_by(|view| view.site.as_str().cmp(id.as_str()));
@@ -193,7 +198,7 @@ pub(crate) fn show(parts: &ControlParts, isolated: Option<&str>, views: &mut Vec
     }
 }
 
-/// How a site is, and since when.
+/// Returns a site's displayed state and the time at which that state began, in Unix milliseconds.
 fn shown(site: &Site) -> (api::SiteState, u64) {
     let state = match (site.state, &site.drained) {
         (SiteState::Down | SiteState::GivenUp, _) => api::SiteState::Down,

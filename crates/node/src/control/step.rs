@@ -1,6 +1,8 @@
-//! What the control group's leader has to do next so that the cluster is as it should be.
-//! Promise: decided from state and members alone; done twice it harms nobody; one thing at a time.
-//! Not here: doing it (`reconcile`), where voters stand (`domain::control::placement`).
+//! Chooses the control group leader's next reconciliation action.
+//!
+//! The choice is a pure function of the control state and the observed membership. Actions are
+//! idempotent and run one at a time. The `reconcile` module runs them, and the `topology` crate
+//! decides voter placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,80 +13,82 @@ use domain::control::placement::{
 };
 use domain::ids::{AgentId, CellId, LogIndex, NodeId, SiteId};
 
-/// The name of the only cell, where all sites share one.
+/// The name of the cell in a single-cell cluster.
 const ONLY_CELL: &str = "main";
 
-/// What the leader sees of its group.
+/// What the control group's leader currently observes, apart from the control state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Seen {
-    /// Voters of the control group.
+    /// The voters of the control group.
     pub(crate) voters: BTreeSet<u64>,
-    /// Their last change is half done.
+    /// True if a membership change is in progress (joint consensus).
     pub(crate) is_joint: bool,
-    /// Its learners.
+    /// The learners of the control group.
     pub(crate) learners: BTreeSet<u64>,
-    /// Nodes that were tried in vain a moment ago: others come first.
+    /// Nodes that are in backoff after a failed action. Other nodes are handled first.
     pub(crate) resting: BTreeSet<u64>,
-    /// Learners that have not answered of late or are far behind: they get no vote.
+    /// Learners that are unresponsive or lag too far behind to be promoted.
     pub(crate) silent: BTreeSet<u64>,
-    /// Whether this node founded the cluster and has not yet brought its first plan in.
+    /// True if this node bootstrapped the cluster and has not yet applied the initial routing
+    /// configuration.
     pub(crate) founding: bool,
-    /// Cells whose members have all been heard by their leader.
+    /// Cells whose leader has replicated to every member.
     pub(crate) complete: BTreeSet<CellId>,
-    /// Who votes in the cells whose members are to change.
+    /// The current voters of each cell that has a pending membership change.
     pub(crate) cell_voters: BTreeMap<CellId, BTreeSet<u64>>,
-    /// Agents whom the cell that they belonged to has let go, with the seats that have ended.
+    /// Agents that their previous cell has released, each with the log index of the placement that
+    /// ended.
     pub(crate) let_go: Vec<(AgentId, LogIndex)>,
-    /// A region has moved, or was to move in vain, a moment ago.
+    /// True if a region move was attempted recently, so the next one must wait.
     pub(crate) regions_rest: bool,
 }
 
-/// The next thing to do.
+/// A reconciliation action for the control group's leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Propose `Found`.
+    /// Propose the command that bootstraps the cluster.
     Found,
-    /// Bring the first floor plan in.
+    /// Apply the initial routing configuration.
     FirstPlan,
-    /// Make a node a learner of the control group and let it catch up.
+    /// Add a node to the control group as a learner and let it catch up.
     AddLearner(NodeId),
-    /// Take a removed node out of the control group.
+    /// Remove a decommissioned node from the control group's learners.
     RemoveLearner(NodeId),
-    /// Make exactly these nodes voters of the control group.
+    /// Set the control group's voters to exactly these nodes.
     SetVoters(BTreeSet<u64>),
     /// Create a cell.
     CreateCell(NewCell),
-    /// Record that a cell has had its first election and that every member takes part.
+    /// Record that a cell has elected its first leader and that all of its members are replicating.
     CellRunning(CellId),
-    /// Record that a cell has other voters.
+    /// Record a cell's new set of voters.
     PlaceCell(PlaceCell),
-    /// Have the customers of a region begin in another cell.
+    /// Route a region's new conversations to another cell.
     MoveRegion {
-        /// The region.
+        /// The region to move, identified by its site.
         region: SiteId,
-        /// The cell that has them.
+        /// The cell that currently serves the region.
         from: CellId,
-        /// The region's own.
+        /// The cell that is homed at the region's site.
         to: CellId,
     },
-    /// Record that agents belong where their sites say.
+    /// Record that these agents now belong to the cell of their own site.
     MoveAgents(Vec<(AgentId, LogIndex)>),
-    /// Take a node out that was to go and votes nowhere any more.
+    /// Remove a node that is being decommissioned and is no longer a voter in any group.
     RemoveNode(NodeId),
 }
 
-/// A cell that is to be.
+/// The specification of a cell to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NewCell {
-    /// What people call it.
+    /// The cell's display name.
     pub(crate) name: String,
-    /// Where its leader is preferred.
+    /// The site at which the cell's leader should run.
     pub(crate) home: SiteId,
-    /// One node per site.
+    /// The initial voters, one per site.
     pub(crate) members: BTreeMap<SiteId, NodeId>,
 }
 
-/// The next action, or `None` when all is done.
+/// Returns the next action, or `None` if there is nothing to do.
 pub(crate) fn next(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     if parts.cluster.is_none() {
         return seen.founding.then_some(Action::Found);
@@ -119,8 +123,9 @@ fn learner(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     Some(Action::RemoveLearner(NodeId(*gone)))
 }
 
-/// One voter per site as soon as there are three sites; with fewer, the founder alone: a second
-/// voter without a third would only add a way to lose the majority.
+/// Gives the control group one voter per site once there are three sites. Until then the bootstrap
+/// node is the only voter, because a second voter without a third would only add a way to lose the
+/// quorum.
 fn voters(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     let wanted: BTreeSet<u64> = control_voters(parts).values().map(|node| node.0).collect();
     if wanted.len() < VOTING_SITES_MIN || (wanted == seen.voters && !seen.is_joint) {
@@ -131,7 +136,8 @@ fn voters(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     (!wanted.iter().any(waits) && wanted.iter().all(ready)).then_some(Action::SetVoters(wanted))
 }
 
-/// Every site gets its own cell, at first those that vote, or all share one.
+/// Creates a cell for each site, starting with the sites that have a control group voter, or one
+/// shared cell in a single-cell cluster.
 fn cell(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     let voters = control_voters(parts);
     let wanted: BTreeSet<u64> = voters.values().map(|node| node.0).collect();
@@ -175,10 +181,10 @@ fn running(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     found.map(|(id, _)| Action::CellRunning(*id))
 }
 
-/// Cells whose voters are to change, with those that they are to have.
+/// Returns the desired placement of each running cell whose voters need to change.
 pub(crate) fn changing(parts: &ControlParts) -> impl Iterator<Item = PlaceCell> + '_ {
-    let running = parts.cells.iter().filter(|(_, cell)| cell.running);
-    running.filter_map(|(id, cell)| {
+    let running_cells = parts.cells.iter().filter(|(_, cell)| cell.running);
+    running_cells.filter_map(|(id, cell)| {
         let wanted = wanted_place(parts, *id);
         let is_so = wanted.members == cell.members && wanted.deputies == cell.deputies;
         (!is_so).then_some(wanted)
@@ -197,7 +203,8 @@ fn agents(seen: &Seen) -> Option<Action> {
     (!seen.let_go.is_empty()).then(|| Action::MoveAgents(seen.let_go.clone()))
 }
 
-/// A site that has joined later has a cell by now, and its customers begin in another one.
+/// Moves a region to its own cell when a site that joined later has a cell but its customers are
+/// still routed to another one.
 fn region(parts: &ControlParts, seen: &Seen) -> Option<Action> {
     let (region, from, to) = parts.region_to_move().filter(|_| !seen.regions_rest)?;
     Some(Action::MoveRegion { region, from, to })

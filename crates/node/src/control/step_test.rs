@@ -1,4 +1,4 @@
-//! Claims about what the control group's leader does next.
+//! Tests for the choice of the control group leader's next action.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,7 +125,7 @@ fn seen(voters: &[u64], learners: &[u64]) -> Seen {
 }
 
 #[test]
-fn only_the_founder_founds_and_brings_the_first_plan_in() {
+fn only_the_bootstrap_node_bootstraps_and_applies_the_initial_config() {
     let empty = Control::new();
     let founder = Seen {
         founding: true,
@@ -141,7 +141,7 @@ fn only_the_founder_founds_and_brings_the_first_plan_in() {
 }
 
 #[test]
-fn a_node_that_joined_becomes_a_learner_unless_it_was_tried_a_moment_ago() {
+fn joined_node_becomes_a_learner_unless_in_backoff() {
     let cluster = Cluster::of_three_sites();
     assert_eq!(
         cluster.next(&seen(&[1], &[])),
@@ -161,7 +161,7 @@ fn two_sites_keep_one_voter() {
 }
 
 #[test]
-fn three_sites_get_a_voter_each_and_then_the_cell() {
+fn three_sites_get_one_voter_each_before_the_cell_is_created() {
     let cluster = Cluster::of_three_sites();
     assert_eq!(
         cluster.next(&seen(&[1], &[2, 3])),
@@ -176,14 +176,14 @@ fn three_sites_get_a_voter_each_and_then_the_cell() {
 }
 
 #[test]
-fn every_site_gets_a_cell_of_its_own() {
+fn every_site_gets_its_own_cell() {
     let mut cluster = Cluster::founded("sha", false)
         .joined("fra", "fra-n1")
         .joined("iad", "iad-n1");
     for home in ["sha", "fra", "iad"] {
         let action = cluster.next(&seen(&[1, 2, 3], &[]));
         let Some(Action::CreateCell(cell)) = action else {
-            panic!("{home} has no cell, and the next is {action:?}");
+            panic!("expected a cell to be created for {home}, got {action:?}");
         };
         assert_eq!(cell.name, format!("{home}-c1"));
         assert_eq!((cell.home.clone(), &cell.members), (site(home), &three()));
@@ -199,7 +199,7 @@ fn every_site_gets_a_cell_of_its_own() {
 }
 
 #[test]
-fn no_voter_is_made_of_a_node_that_does_not_answer() {
+fn unresponsive_node_is_not_promoted_to_voter() {
     let cluster = Cluster::of_three_sites();
     let rested = Seen {
         resting: BTreeSet::from([3]),
@@ -214,7 +214,7 @@ fn no_voter_is_made_of_a_node_that_does_not_answer() {
 }
 
 #[test]
-fn a_cell_is_marked_as_running_once_every_member_takes_part() {
+fn cell_is_marked_running_once_every_member_replicates() {
     let cluster = Cluster::of_three_sites().with_main_cell();
     assert_eq!(cluster.next(&seen(&[1, 2, 3], &[])), None);
     let complete = Seen {
@@ -240,7 +240,7 @@ fn a_second_node_of_a_site_stays_a_learner() {
 }
 
 #[test]
-fn second_voters_of_a_cell_are_recorded_once_they_vote() {
+fn additional_cell_voters_are_recorded_after_promotion() {
     let mut cluster = Cluster::of_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2")
@@ -260,7 +260,7 @@ fn second_voters_of_a_cell_are_recorded_once_they_vote() {
 }
 
 #[test]
-fn a_removed_node_leaves_the_group_though_it_does_not_answer() {
+fn removed_node_leaves_the_group_even_if_unresponsive() {
     let mut cluster = Cluster::of_three_sites()
         .with_main_cell()
         .joined("fra", "fra-n2");
@@ -277,7 +277,7 @@ fn a_removed_node_leaves_the_group_though_it_does_not_answer() {
 }
 
 #[test]
-fn a_late_site_gets_a_cell_at_three_sites_where_every_node_is_heard() {
+fn late_site_gets_a_cell_only_when_three_sites_are_up() {
     let mut cluster = Cluster::of_three_sites().with_main_cell();
     cluster.apply(ControlCommand::CellRunning { cell: CellId(1) });
     let mut parts = cluster.control.parts().clone();

@@ -1,4 +1,4 @@
-//! Claims about archives that are damaged at every node, over three nodes in one process.
+//! Tests of archives that are corrupt on every node, on a three-node in-process cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,16 +20,16 @@ use super::talk_test::{WAIT, client_of, formed_with, patient, texts};
 use super::{Dev, DevOptions};
 use crate::archive::CellArchive;
 
-/// Until it is looked once more for what was lost.
+/// Time after which a node searches its peers for lost records again.
 const LOOKED_AGAIN: Duration = Duration::from_secs(700);
 
-/// Three nodes, the archive of each with three conversations in three blocks of one segment.
+/// Three nodes whose archives each hold three conversations, in three blocks of one segment.
 struct Three {
     env: Env,
     dev: Dev,
     ids: Vec<ConversationId>,
     records: Vec<Record>,
-    /// By archive: where its blocks end.
+    /// The end offset of each block, by archive.
     ends: [Vec<u64>; 3],
 }
 
@@ -58,10 +58,10 @@ async fn three_among(seed: u64, options: DevOptions) -> Three {
         }
     }
     let archives = archives(&dev);
-    assert_eq!(ranges(&archives[0]).len(), 1, "they left on one day");
+    assert_eq!(ranges(&archives[0]).len(), 1, "all were archived on the same day");
     let mut records = Vec::new();
     for id in &ids {
-        records.push(record(&archives[0], *id).await.expect("it was archived"));
+        records.push(record(&archives[0], *id).await.expect("the conversation is archived"));
     }
     Three {
         env,
@@ -73,7 +73,7 @@ async fn three_among(seed: u64, options: DevOptions) -> Three {
 }
 
 impl Three {
-    /// Damages a record at a site.
+    /// Corrupts one record in the archive at one site.
     async fn damage(&self, archive: &CellArchive, site: usize, which: usize) {
         damage(archive, site, Block::Before(self.ends[site][which])).await;
         let found = archive
@@ -88,7 +88,7 @@ impl Three {
         );
     }
 
-    /// Waits until an archive has all these and the hash over its range.
+    /// Waits until an archive is complete, then checks all records and the digest of their range.
     async fn has_all(&self, archive: &CellArchive) {
         whole(archive).await;
         for (id, expected) in self.ids.iter().zip(&self.records) {
@@ -109,7 +109,7 @@ impl Three {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_range_that_is_damaged_elsewhere_at_each_node_is_whole_again_at_all_of_them() {
+async fn range_corrupt_in_different_blocks_on_each_node_is_repaired_everywhere() {
     let three = three(63).await;
     let archives = archives(&three.dev);
     for (site, archive) in archives.iter().enumerate() {
@@ -124,17 +124,18 @@ async fn a_range_that_is_damaged_elsewhere_at_each_node_is_whole_again_at_all_of
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_damaged_at_every_node_is_told_as_lost_and_all_else_is_found() {
+async fn record_corrupt_on_every_node_is_reported_lost_and_others_are_served() {
     let three = three(64).await;
     let all = archives(&three.dev);
     for (site, archive) in all.iter().enumerate() {
         three.damage(archive, site, 1).await;
     }
-    // Beside it something that another node has.
+    // Also corrupt a record that another node still has.
     three.damage(&all[0], 0, 2).await;
     all.iter().for_each(CellArchive::doubt);
     let [x, y, z] = [&three.records[0], &three.records[1], &three.records[2]];
-    // The first one needs the others' word for what its new index does not know of.
+    // The first node needs its peers to confirm the records that are missing from its rebuilt
+    // index.
     for archive in &all {
         whole(archive).await;
     }
@@ -144,20 +145,20 @@ async fn what_is_damaged_at_every_node_is_told_as_lost_and_all_else_is_found() {
         assert_eq!(read(x).await, Ok(Some(x.blob.clone())));
         assert_eq!(read(y).await, Err(ArchiveError::Lost));
         assert_eq!(record(archive, three.ids[2]).await.as_ref(), Some(z));
-        assert_eq!(archive.conversation(1, 1).await, Ok(None), "it never was");
+        assert_eq!(archive.conversation(1, 1).await, Ok(None), "this conversation never existed");
         let page = archive.find(1, of_ann()).await.unwrap();
         assert_eq!(page.records, [z.blob.clone(), x.blob.clone()]);
         assert_eq!((page.damaged, page.lost), (0, vec![y.conversation]));
     }
     is_told(&three).await;
-    // Something leaves again, and is found.
+    // Later conversations are still archived and found.
     let client = client_of(&three.env, &three.dev.api_addresses());
     let next = left(&three.dev, &sealed(&client, "next").await).await;
     for archive in &all {
         whole(archive).await;
         assert!(record(archive, next).await.is_some());
     }
-    // An older copy of one archive had it.
+    // Restore the lost record on one node, as if from an older copy of its archive.
     let store = &all[2].shared.of.store;
     store.append(vec![y.clone()]).await.unwrap();
     sleep(LOOKED_AGAIN).await;
@@ -168,7 +169,8 @@ async fn what_is_damaged_at_every_node_is_told_as_lost_and_all_else_is_found() {
     three.dev.shutdown().await;
 }
 
-/// The second one is told as lost to whoever asks for it, and to operators.
+/// Asserts that the second conversation is reported as lost, both to clients and in the cluster
+/// status.
 async fn is_told(three: &Three) {
     let lost = three.ids[1].to_string();
     for node in 0..3 {
@@ -177,7 +179,7 @@ async fn is_told(three: &Three) {
         assert_eq!(texts(&client, &earlier).await.last().unwrap(), "x");
         let customer = client.customer();
         let refused = customer.transcript(&lost).await;
-        let refused = refused.expect_err("nobody has it");
+        let refused = refused.expect_err("no node has the conversation");
         assert_eq!(refused.reason, ErrorReason::ConversationLost);
         let search = client.supervisor();
         let found = search.search_archive(SearchArchiveRequest::default());
@@ -188,12 +190,12 @@ async fn is_told(three: &Three) {
     let problems = three.problems().await;
     assert_eq!(problems.len(), 1, "{problems:?}");
     let said =
-        format!("1 ended conversation is lost, damaged in the archive of every node: {lost}; ");
+        format!("1 archived conversation is lost (corrupt in every node's archive): {lost}; ");
     assert!(problems[0].starts_with(&said), "{problems:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_looks_for_something_else_than_what_is_lost_waits_for_other_sites_no_longer_than_a_moment()
+async fn unrelated_search_is_not_delayed_by_lost_record()
  {
     let over_the_world = DevOptions {
         wan: true,
@@ -204,7 +206,7 @@ async fn whoever_looks_for_something_else_than_what_is_lost_waits_for_other_site
     for (site, archive) in all.iter().enumerate() {
         three.damage(archive, site, 1).await;
     }
-    // Found damaged, looked for everywhere and given up.
+    // Let the nodes detect the corruption, query their peers and declare the record lost.
     sleep(WAIT).await;
     for archive in &all {
         whole(archive).await;
@@ -223,7 +225,7 @@ async fn whoever_looks_for_something_else_than_what_is_lost_waits_for_other_site
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_counts_as_lost_before_every_member_was_asked() {
+async fn record_is_not_declared_lost_until_every_member_responds() {
     let three = three(65).await;
     let all = archives(&three.dev);
     for (site, archive) in all.iter().enumerate().take(2) {
@@ -237,7 +239,7 @@ async fn nothing_counts_as_lost_before_every_member_was_asked() {
             sleep(Duration::from_secs(1)).await;
         }
     });
-    assert!(settled.await.is_err(), "the third one may have it");
+    assert!(settled.await.is_err(), "the third node may still have the record");
     let read = ours.conversation(1, three.records[1].conversation).await;
     assert!(
         matches!(read, Err(ArchiveError::Unreachable { .. })),
@@ -247,7 +249,7 @@ async fn nothing_counts_as_lost_before_every_member_was_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_that_alone_may_have_a_conversation_keeps_its_vote_until_an_operator_takes_it_out()
+async fn dead_node_with_only_copy_keeps_its_vote_until_removed()
  {
     let three = three(68).await;
     let all = archives(&three.dev);
@@ -268,19 +270,19 @@ async fn a_dead_node_that_alone_may_have_a_conversation_keeps_its_vote_until_an_
     let lost = three.ids[1].to_string();
     let names =
         |status: &GetStatusResponse| status.problems.iter().any(|said| said.contains(&lost));
-    assert!(!names(&before), "it may come back with it");
+    assert!(!names(&before), "the dead node may still return with the record");
 
     let mut operator = Stubs::at(&three.env, near).await;
     let request = remove(&mut operator);
     operator.cluster.remove_node(request).await.unwrap();
-    // A range that could not be mended is tried again after a while.
+    // A failed range repair is retried after a delay.
     sleep(2 * WAIT).await;
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "main") == wanted;
     let after = status_until(&three.env, near, votes).await;
     assert!(
         names(&after),
-        "what only it had is told: {:?}",
+        "the record that only the removed node had must be reported: {:?}",
         after.problems
     );
     new.kill().await;
@@ -288,14 +290,14 @@ async fn a_dead_node_that_alone_may_have_a_conversation_keeps_its_vote_until_an_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_living_node_that_is_to_go_is_waited_for_while_it_cannot_read_what_only_it_has() {
+async fn decommissioning_waits_for_live_node_whose_only_copy_is_unreadable() {
     let three = three(69).await;
     let all = archives(&three.dev);
     for (site, archive) in all.iter().enumerate().skip(1) {
         three.damage(archive, site, 1).await;
     }
     let new = joined(&three.env, &three.dev).await;
-    // It answers no question about its archive, as while it reads its index anew.
+    // The node answers no archive requests, as if it were rebuilding its index.
     all[0].shared.of.store.close().await;
     let mut operator = Stubs::at(&three.env, &three.dev.nodes()[1]).await;
     let request = remove(&mut operator);

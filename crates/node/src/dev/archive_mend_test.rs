@@ -1,4 +1,5 @@
-//! Claims about archives that differ, lack something or cannot be written, over three nodes in one process.
+//! Tests of archives that diverge, lack records or cannot be written, on a three-node in-process
+//! cluster.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use super::proof_test::{cell, chained, halted};
 use super::talk_test::{WAIT, by_role, client_of, formed_with, opened, patient, texts};
 use crate::archive::{CellArchive, answer};
 
-/// A conversation that has ended and rested, and what was said last in it.
+/// Creates a conversation whose last message is `text`, closes it and waits until it is sealed.
+/// Returns its ID.
 pub(crate) async fn sealed(client: &Client, text: &str) -> String {
     ended_apart(client, [text]).await.remove(0)
 }
@@ -32,13 +34,13 @@ pub(crate) async fn record(archive: &CellArchive, id: ConversationId) -> Option<
 }
 
 async fn lose(archive: &CellArchive, id: ConversationId) -> Record {
-    let found = record(archive, id).await.expect("it was archived");
+    let found = record(archive, id).await.expect("the conversation is archived");
     let (store, at) = (&archive.shared.of.store, found.sealing());
     store.discard(1, at, at).await.unwrap();
     found
 }
 
-/// Puts something else under the name of an archived conversation.
+/// Replaces an archived conversation with different content under the same ID.
 async fn falsify(archive: &CellArchive, id: ConversationId) {
     let mut found = lose(archive, id).await;
     let mut other = wire::archive::decode(&found.blob).unwrap();
@@ -52,7 +54,7 @@ fn left_upto(archive: &CellArchive) -> u64 {
     view.with(|cell, _| cell.state().meta().archive.upto.0)
 }
 
-/// The archives of the cell's leader and of the others.
+/// Returns the archive of the cell's leader and those of the other nodes.
 async fn leader_first(dev: &Dev) -> (CellArchive, Vec<CellArchive>) {
     let (_, leader) = by_role(dev).await;
     let mut archives = archives(dev);
@@ -60,38 +62,38 @@ async fn leader_first(dev: &Dev) -> (CellArchive, Vec<CellArchive>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_holds_something_else_gives_what_it_has_right_and_keeps_nothing_from_leaving() {
+async fn divergent_peer_supplies_valid_records_and_does_not_block_eviction() {
     let env = memory::env(51);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
     let ids = ended_apart(&client, ["x", "y"]).await;
     let (x, y) = (left(&dev, &ids[0]).await, left(&dev, &ids[1]).await);
     let (ours, others) = leader_first(&dev).await;
-    let good = record(&ours, x).await.expect("it was archived");
+    let good = record(&ours, x).await.expect("the conversation is archived");
     falsify(&others[0], x).await;
     let odd = record(&others[0], x).await;
     let lost = lose(&others[1], y).await;
     lose(&ours, y).await;
     ours.doubt();
-    // The other one is whole nowhere but in the archive of which nothing else can be believed.
+    // The only remaining copy of `y` is in the archive that has the wrong `x`.
     whole(&ours).await;
-    assert_eq!(record(&ours, x).await, Some(good), "ours is not given up");
+    assert_eq!(record(&ours, x).await, Some(good), "our valid copy must be kept");
     assert_eq!(record(&ours, y).await, Some(lost));
-    assert_eq!(record(&others[0], x).await, odd, "it has not looked");
+    assert_eq!(record(&others[0], x).await, odd, "the peer has not checked its own copy");
     left(&dev, &sealed(&client, "z").await).await;
     whole(&ours).await;
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_halted_replica_is_not_believed_that_something_does_not_exist() {
+async fn not_found_from_halted_replica_is_not_trusted() {
     let env = memory::env(52);
     let dev = formed_with(&env, patient()).await;
     chained(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
     left(&dev, &sealed(&client, "early").await).await;
     let (_, leader) = by_role(&dev).await;
-    // The one that is asked first.
+    // Choose the peer that is queried first.
     let odd = (0..3).find(|at| *at != leader).unwrap();
     cell(&dev, odd).view.spoil(1);
     opened(&client).await;
@@ -104,7 +106,7 @@ async fn a_halted_replica_is_not_believed_that_something_does_not_exist() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, gone).await.expect("it leaves");
+    timeout(WAIT, gone).await.expect("the conversation is evicted");
     lose(&ours, late).await;
     ours.doubt();
     assert_eq!(
@@ -115,7 +117,7 @@ async fn a_halted_replica_is_not_believed_that_something_does_not_exist() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_never_existed_is_said_so_at_once_while_more_and_more_leaves() {
+async fn unknown_conversation_is_not_found_immediately_during_eviction() {
     let env = memory::env(53);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -132,14 +134,14 @@ async fn what_never_existed_is_said_so_at_once_while_more_and_more_leaves() {
             }
             ours.conversation(1, 2).await
         };
-        let found = timeout(2 * WAIT, watch).await.expect("something leaves");
+        let found = timeout(2 * WAIT, watch).await.expect("a conversation is evicted");
         assert_eq!(found, Ok(None));
     }
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sick_archive_at_the_leader_alone_keeps_nothing_from_leaving() {
+async fn failed_archive_on_leader_does_not_block_eviction() {
     let env = memory::env(54);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -155,7 +157,7 @@ async fn a_sick_archive_at_the_leader_alone_keeps_nothing_from_leaving() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_never_sealed_gives_way_before_the_range_leaves() {
+async fn unsealed_records_are_discarded_before_range_is_evicted() {
     let env = memory::env(55);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -184,7 +186,7 @@ async fn what_was_never_sealed_gives_way_before_the_range_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_is_silent_delays_no_answer_that_another_one_has() {
+async fn unresponsive_peer_does_not_delay_read_from_another_peer() {
     let env = memory::env(60);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -195,7 +197,7 @@ async fn a_peer_that_is_silent_delays_no_answer_that_another_one_has() {
         whole(archive).await;
     }
     let ours = &all[leader];
-    // The one that is named first.
+    // Choose the first peer in the list.
     let first = ours.peers()[0];
     let silent = all.iter().position(|one| one.shared.of.node == first);
     dev.nodes()[silent.unwrap()].shutdown().await;
@@ -204,7 +206,7 @@ async fn a_peer_that_is_silent_delays_no_answer_that_another_one_has() {
     let begun = Instant::now();
     assert_eq!(ours.conversation(1, x.index.0).await, Ok(Some(lost.blob)));
     assert_eq!(ours.find(1, of_ann()).await.unwrap().records.len(), 1);
-    assert!(begun.elapsed() < Duration::from_millis(200), "it waited");
+    assert!(begun.elapsed() < Duration::from_millis(200), "the read waited for the unresponsive peer");
     dev.shutdown().await;
 }
 
@@ -220,7 +222,7 @@ pub(crate) fn of_ann() -> ArchiveQuery {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_where_something_is_missing_is_answered_by_a_peer_or_refused() {
+async fn search_on_incomplete_archive_is_answered_by_peer_or_refused() {
     let env = memory::env(57);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -235,13 +237,13 @@ async fn a_search_where_something_is_missing_is_answered_by_a_peer_or_refused() 
     let refused = ours.find(1, of_ann()).await;
     assert!(
         matches!(refused, Err(ArchiveError::Unreachable { .. })),
-        "nobody has looked at everything: {refused:?}"
+        "no archive is known to be complete: {refused:?}"
     );
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_that_comes_again_after_a_later_conversation_has_its_first_answer() {
+async fn retried_open_returns_original_archived_conversation() {
     let env = memory::env(58);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -267,7 +269,7 @@ async fn an_open_that_comes_again_after_a_later_conversation_has_its_first_answe
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_question_about_what_has_left_changes_nothing() {
+async fn mismatched_archive_holds_request_changes_nothing() {
     let env = memory::env(56);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -282,7 +284,7 @@ async fn a_question_about_what_has_left_changes_nothing() {
     });
     let said = answer(&ours, &asked).await;
     let Some(forward_answer::Response::ArchiveHolds(said)) = said else {
-        panic!("it answers");
+        panic!("expected an ArchiveHolds response");
     };
     assert!(!said.written);
     sleep(WAIT).await;
@@ -292,7 +294,7 @@ async fn a_question_about_what_has_left_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_is_damaged_at_every_node_has_all_that_any_of_them_can_read() {
+async fn page_corrupt_on_every_node_merges_all_readable_records() {
     let env = memory::env(61);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -313,7 +315,7 @@ async fn a_page_that_is_damaged_at_every_node_has_all_that_any_of_them_can_read(
     assert_eq!(ours.find(1, of_ann()).await, Ok(whole_page.clone()));
     damage(&archives[1], 1, Block::First).await;
     let page = ours.find(1, of_ann()).await.unwrap();
-    assert_eq!(page.records, whole_page.records[..2], "the newest two");
-    assert_eq!(page.damaged, 1, "the oldest is whole nowhere");
+    assert_eq!(page.records, whole_page.records[..2], "the two newest records");
+    assert_eq!(page.damaged, 1, "the oldest record is corrupt on every node");
     dev.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Claims about conversations that have left the state, over three nodes in one process.
+//! Tests of conversations that were evicted from the state machine to the archive, on a three-node
+//! in-process cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,12 @@ use super::talk_test::{WAIT, client_of, formed_with, opened, patient, texts};
 use super::{Dev, DevOptions};
 use crate::archive::CellArchive;
 
-/// Until a conversation that has ended is sealed, with some time for the archives.
+/// Time until a closed conversation is sealed, plus a margin for archiving.
 pub(crate) const RESTED: Duration = Duration::from_secs(660);
 
 pub(crate) fn archives(dev: &Dev) -> Vec<CellArchive> {
     let of = |node: &crate::start::Node| {
-        let cell = node.cells().get(CellId(1)).expect("the cell is here");
+        let cell = node.cells().get(CellId(1)).expect("the node has a replica of the cell");
         cell.archive.clone()
     };
     dev.nodes().iter().map(of).collect()
@@ -32,10 +33,11 @@ pub(crate) fn has(archive: &CellArchive, id: ConversationId) -> bool {
     view.with(|cell, _| cell.conversation(id).is_some())
 }
 
-/// Between the ends of conversations that leave one after another.
+/// Interval between closing conversations, so that they are evicted one at a time.
 const APART: Duration = Duration::from_secs(60);
 
-/// Conversations that have ended one after another, the first of them long enough ago to leave now.
+/// Closes one conversation per text at intervals, then waits until the first is due for eviction.
+/// Returns their IDs.
 pub(crate) async fn ended_apart<const N: usize>(client: &Client, texts: [&str; N]) -> Vec<String> {
     let begun = Instant::now();
     let mut ids = Vec::new();
@@ -49,7 +51,7 @@ pub(crate) async fn ended_apart<const N: usize>(client: &Client, texts: [&str; N
     ids
 }
 
-/// Waits until every replica has let a conversation go.
+/// Waits until every replica has evicted the conversation.
 pub(crate) async fn left(dev: &Dev, id: &str) -> ConversationId {
     let id: ConversationId = id.parse().unwrap();
     let gone = async {
@@ -59,11 +61,11 @@ pub(crate) async fn left(dev: &Dev, id: &str) -> ConversationId {
     };
     timeout(APART + WAIT, gone)
         .await
-        .expect("it leaves every state");
+        .expect("every replica evicts the conversation");
     id
 }
 
-/// Waits until an archive has everything that has left.
+/// Waits until an archive contains every evicted conversation.
 pub(crate) async fn whole(archive: &CellArchive) {
     let whole = async {
         while !archive.is_complete() {
@@ -72,7 +74,7 @@ pub(crate) async fn whole(archive: &CellArchive) {
     };
     timeout(WAIT, whole)
         .await
-        .expect("what is missing is mended");
+        .expect("missing records are repaired");
 }
 
 pub(crate) async fn ended(client: &Client, first: &SendRequest) -> u64 {
@@ -95,12 +97,12 @@ pub(crate) fn message(conversation: &str, request_id: &str, text: &str) -> SendR
     }
 }
 
-/// A client of one node alone.
+/// Returns a client that only connects to one node.
 pub(crate) fn at(env: &Env, dev: &Dev, node: usize) -> Client {
     client_of(env, &dev.api_addresses()[node..=node])
 }
 
-/// The conversation of a customer whose level is known.
+/// Opens a conversation for a customer with the attribute `level=gold`.
 async fn opened_for_gold(client: &Client) -> String {
     let level = CustomerAttribute {
         name: "level".to_owned(),
@@ -119,7 +121,7 @@ async fn opened_for_gold(client: &Client) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_left_is_read_answered_found_and_mended_from_the_archives() {
+async fn archived_conversation_is_readable_searchable_and_repairable() {
     let env = memory::env(41);
     let level = "[attribute.level]\nvalues = [\"gold\"]\n";
     let options = DevOptions {
@@ -141,7 +143,8 @@ async fn what_has_left_is_read_answered_found_and_mended_from_the_archives() {
     dev.shutdown().await;
 }
 
-/// Found once by every search from its end on, while it leaves the state for the archives.
+/// Asserts that every search finds the closed conversation exactly once while it moves to the
+/// archive.
 async fn is_found_all_the_while(client: &Client, id: &str) {
     for _ in 0..RESTED.as_secs() / 5 {
         let found = client.supervisor();
@@ -156,7 +159,7 @@ async fn is_found_all_the_while(client: &Client, id: &str) {
     }
 }
 
-/// Summed up once, at every node, for the day of its end.
+/// Asserts that every node's reports count the conversation once, on the day that it closed.
 async fn counts_in_the_report_of_its_day(env: &Env, dev: &Dev) {
     for node in 0..3 {
         let supervisor = at(env, dev, node).supervisor();
@@ -186,24 +189,24 @@ async fn counts_in_the_report_of_its_day(env: &Env, dev: &Dev) {
         let today = env.clock.now_ms() / 86_400_000 * 86_400_000;
         assert_eq!((day.day_wall_ms, day.ended), (today, 1));
         let refused = report(ReportBy::Queue, "no-such-queue").await;
-        let refused = refused.expect_err("there is none");
+        let refused = refused.expect_err("the queue does not exist");
         assert_eq!(refused.reason, ErrorReason::QueueNotFound);
     }
 }
 
-/// A block of a segment.
+/// Selects a block of an archive segment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Block {
     First,
     Last,
-    /// The one that was the last when the segment had so many bytes.
+    /// The block that ends at this offset.
     Before(u64),
 }
 
-/// Bytes before the end of a segment that are of its last block.
+/// An offset from the end of a block that lies inside that block.
 const IN_LAST_BLOCK: u64 = 40;
 
-/// The segments of the archive at a site.
+/// Opens the segment files of the archive at a site.
 pub(crate) async fn segments(archive: &CellArchive, at: usize) -> Vec<Arc<dyn DiskFile>> {
     let disk = &archive.shared.of.env.disk;
     let dir = std::path::Path::new("/memory").join(super::SITES[at].0);
@@ -219,11 +222,11 @@ pub(crate) async fn segments(archive: &CellArchive, at: usize) -> Vec<Arc<dyn Di
     segments
 }
 
-/// Damages a block of each segment of the archive at a site.
+/// Corrupts one block in each segment of the archive at a site.
 pub(crate) async fn damage(archive: &CellArchive, at: usize, block: Block) {
     for file in segments(archive, at).await {
         let end = match block {
-            // Behind the heads of file and frame.
+            // Skip the file and frame headers.
             Block::First => 200 + IN_LAST_BLOCK,
             Block::Last => file.len().await.unwrap(),
             Block::Before(end) => end,
@@ -234,13 +237,14 @@ pub(crate) async fn damage(archive: &CellArchive, at: usize, block: Block) {
     }
 }
 
-/// A record that is damaged at the node that searches is found at another one, and fetched from it.
+/// Asserts that a record that is corrupt on the searching node is found on a peer and repaired from
+/// it.
 async fn is_found_where_it_is_damaged(env: &Env, dev: &Dev, id: &str) {
     let leader = dev
         .nodes()
         .iter()
         .position(crate::start::Node::leads_a_cell);
-    let leader = leader.expect("somebody leads");
+    let leader = leader.expect("a node leads the cell");
     let archive = &archives(dev)[leader];
     damage(archive, leader, Block::First).await;
     let supervisor = at(env, dev, leader).supervisor();
@@ -254,10 +258,10 @@ async fn is_found_where_it_is_damaged(env: &Env, dev: &Dev, id: &str) {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, mended).await.expect("it is fetched");
+    timeout(WAIT, mended).await.expect("the record is fetched from a peer");
 }
 
-/// Read, and answering copies, at every node.
+/// Asserts that every node serves the transcript and answers retried requests idempotently.
 async fn is_read_and_answers_copies(
     env: &Env,
     dev: &Dev,
@@ -269,21 +273,22 @@ async fn is_read_and_answers_copies(
         let read = texts(&client, id).await;
         assert_eq!(read, ["hello", "where is my order?"]);
         let again = client.customer().send(sent.clone()).await.unwrap();
-        assert_eq!(again.sequence, sequence, "the first answer again");
+        assert_eq!(again.sequence, sequence, "a retry returns the original response");
         let other = customer.send(message(id, "another", "hello?"));
-        let refused = other.await.expect_err("it has ended");
+        let refused = other.await.expect_err("the conversation is closed");
         assert_eq!(refused.reason, ErrorReason::ConversationClosed);
         let changed = customer.send(message(id, "the-message", "other"));
-        let refused = changed.await.expect_err("the id was used");
+        let refused = changed.await.expect_err("the request ID was already used");
         assert_eq!(refused.reason, ErrorReason::RequestIdReused);
     }
     let client = at(env, dev, 0);
     let mut attached = client.customer().attach(id, 0);
-    let first = timeout(WAIT, attached.next()).await.expect("it answers");
+    let first = timeout(WAIT, attached.next()).await.expect("the stream responds");
     assert!(first.is_some_and(|event| !matches!(event, Event::Ended(_))));
 }
 
-/// A customer who comes back is linked to what has left, and found at every node.
+/// Asserts that a returning customer is linked to their archived conversation, and that every node
+/// finds it.
 async fn is_linked_and_found(env: &Env, dev: &Dev, id: &str) {
     let client = client_of(env, &dev.api_addresses());
     let next = opened(&client).await;
@@ -313,14 +318,14 @@ async fn is_linked_and_found(env: &Env, dev: &Dev, id: &str) {
     }
 }
 
-/// A range that is missing, or wrong, in one archive is fetched from a peer.
+/// Asserts that a missing or wrong record in one archive is repaired from a peer.
 async fn is_mended(dev: &Dev, left: ConversationId) {
     for archive in archives(dev) {
         let store = &archive.shared.of.store;
         let record = store.get(1, left.index.0).await.unwrap();
-        let mut record = record.expect("every archive has it");
+        let mut record = record.expect("every archive has the record");
         let at = record.sealing();
-        // One archive loses it, the next one has something else under its name.
+        // The first archive loses the record. The others get different content under its ID.
         store.discard(1, at, at).await.unwrap();
         record.blob = wire::archive::encode(&{
             let mut other = wire::archive::decode(&record.blob).unwrap();
@@ -335,14 +340,14 @@ async fn is_mended(dev: &Dev, left: ConversationId) {
         archive.doubt();
         whole(&archive).await;
         let mended = store.get(1, left.index.0).await.unwrap();
-        let mended = mended.expect("it was fetched");
+        let mended = mended.expect("the record was repaired");
         let read = wire::archive::decode(&mended.blob).unwrap();
         assert_eq!(read.handled_ms, 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_leaves_while_only_one_site_has_it() {
+async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
     let env = memory::env(44);
     let dev = formed_with(&env, patient()).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -353,8 +358,8 @@ async fn nothing_leaves_while_only_one_site_has_it() {
         .nodes()
         .iter()
         .position(crate::start::Node::leads_a_cell);
-    let leader = leader.expect("somebody leads");
-    // The others go on, but their archives take nothing any more.
+    let leader = leader.expect("a node leads the cell");
+    // The other nodes keep running, but their archives no longer accept writes.
     for (at, archive) in archives(&dev).iter().enumerate() {
         if at != leader {
             archive.shared.of.store.close().await;
@@ -369,6 +374,6 @@ async fn nothing_leaves_while_only_one_site_has_it() {
             .view
             .with(|cell, _| { cell.conversation(id).is_some_and(|found| found.is_sealed()) })
     );
-    assert!(has(archive, id), "sealed and kept");
+    assert!(has(archive, id), "the conversation is sealed but not evicted");
     dev.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Claims about what nodes say of themselves: nothing that customers or agents wrote, and no token, is in it.
+//! Tests that logs, status and support bundles never contain customer or agent text, or access
+//! tokens.
 
 #[path = "../../../../tests/support/canaries.rs"]
 mod canaries;
@@ -31,7 +32,7 @@ use crate::config::{Config, LogFormat};
 use crate::hands::Process;
 use crate::log::{Place, subscriber};
 
-/// The filter that holds nothing back, not even what others say when nobody names them.
+/// The most verbose log filter. It also names the dependencies that are filtered out by default.
 const EVERYTHING: &str = "trace,openraft=trace,h2=trace,hyper=trace,hyper_util=trace,rustls=trace,tonic=trace,tower=trace";
 
 #[derive(Clone, Default)]
@@ -54,7 +55,7 @@ impl io::Write for Memory {
     }
 }
 
-/// Keeps all that is logged on this thread from now on.
+/// Captures everything that is logged on this thread until the guard is dropped.
 fn listening(level: &str, format: LogFormat) -> (Memory, tracing::subscriber::DefaultGuard) {
     let memory = Memory::default();
     let out = memory.clone();
@@ -66,7 +67,7 @@ fn listening(level: &str, format: LogFormat) -> (Memory, tracing::subscriber::De
     (memory, tracing::subscriber::set_default(subscriber))
 }
 
-/// A whole conversation with a canary wherever somebody writes or is named.
+/// Runs a complete conversation with a canary string in every text and name field.
 pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     let [
         key,
@@ -98,11 +99,11 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     conversation.send(asks).await.unwrap();
     desk.note(&id, epoch, note).await.unwrap();
     let long = refused.repeat(64 * 1024 / refused.len() + 1);
-    assert!(conversation.send(&long).await.is_err(), "it is too long");
+    assert!(conversation.send(&long).await.is_err(), "the message is too long");
     let elsewhere = Transfer::Queue("no-such-queue".to_owned());
     assert!(desk.transfer(&id, epoch, elsewhere, note).await.is_err());
     let stale = desk.reply(&id, epoch + 7, refused).await;
-    assert!(stale.is_err(), "the epoch is not in force");
+    assert!(stale.is_err(), "the owner epoch is stale");
     let customer = customers.customer();
     customer.transcript_with_notes(&id).await.unwrap();
     desk.close(&id, epoch, reason).await.unwrap();
@@ -118,12 +119,12 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         reason: reason.to_owned(),
         ..CloseRequest::default()
     };
-    // Whether or not it can be closed once more: what it says must not be logged.
+    // The result of the second close does not matter, only that its reason is not logged.
     let _ = customer.close(again).await;
     supervised(agents, (note, reason)).await;
 }
 
-/// What a supervisor does, and is refused, for reasons that name somebody.
+/// Runs accepted and refused supervisor actions whose reasons contain canaries.
 async fn supervised(client: &Client, (first, second): (&str, &str)) {
     let supervisor = client.supervisor();
     let listed = supervisor.list_queues(ListQueuesRequest {}).await.unwrap();
@@ -145,7 +146,7 @@ async fn supervised(client: &Client, (first, second): (&str, &str)) {
     supervisor.resume_queue(resume).await.unwrap();
 }
 
-/// A call that carries a token, and is refused.
+/// Makes a call that carries a canary token and is refused.
 async fn with_a_token(env: &Env, address: &str) {
     let (network, address) = (env.network.clone(), address.to_owned());
     let connector = tower::service_fn(move |_: Uri| {
@@ -167,7 +168,7 @@ async fn with_a_token(env: &Env, address: &str) {
 }
 
 #[test]
-fn a_canary_is_found_in_each_of_its_forms() {
+fn canary_is_detected_in_every_encoding() {
     for canary in CANARIES {
         for form in forms(canary) {
             let said = format!("one line\nfield={form} more");
@@ -178,7 +179,7 @@ fn a_canary_is_found_in_each_of_its_forms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_word_of_a_dialogue_and_no_token_is_logged_even_when_everything_is() {
+async fn trace_logging_contains_no_message_text_or_tokens() {
     for (seed, format) in [(31, LogFormat::Json), (32, LogFormat::Text)] {
         let (memory, _listening) = listening(EVERYTHING, format);
         let env = memory::env(seed);
@@ -189,16 +190,16 @@ async fn no_word_of_a_dialogue_and_no_token_is_logged_even_when_everything_is() 
         with_a_token(&env, &order[0]).await;
         timeout(Duration::from_secs(60), dev.shutdown())
             .await
-            .expect("the nodes go");
+            .expect("the nodes shut down");
         let said = memory.text();
-        assert!(said.contains("the node is ready"), "something is logged");
+        assert!(said.contains("the node is ready"), "the log must not be empty");
         let found = sung(&said);
         assert!(found.is_empty(), "{found:#?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_panic_says_is_in_no_log_no_status_and_no_part_of_a_bundle() {
+async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     domain::cell::arm_defects();
     let memory = Memory::default();
     let out = memory.clone();
@@ -238,7 +239,7 @@ async fn what_a_panic_says_is_in_no_log_no_status_and_no_part_of_a_bundle() {
     let sending = timeout(Duration::from_millis(500), customer.send(evolve));
     assert!(
         !matches!(sending.await, Ok(Ok(_))),
-        "nobody can have applied it"
+        "no replica can have applied the entry"
     );
     let halt = halted(&dev, 0).await;
     assert!(halt.reason.contains("panicked in apply"), "{}", halt.reason);
@@ -260,13 +261,13 @@ async fn what_a_panic_says_is_in_no_log_no_status_and_no_part_of_a_bundle() {
     assert!(log.contains("the replica is halted"), "{log}");
     timeout(Duration::from_secs(60), dev.shutdown())
         .await
-        .expect("the nodes go");
+        .expect("the nodes shut down");
     let found = sung(&memory.text());
     assert!(found.is_empty(), "{found:#?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_node_of_a_process_signs_its_own_lines() {
+async fn log_lines_identify_their_node() {
     let (memory, _listening) = listening("info", LogFormat::Json);
     let env = memory::env(33);
     let dev = formed(&env, false).await;
@@ -283,5 +284,5 @@ async fn each_node_of_a_process_signs_its_own_lines() {
     let cells = said
         .lines()
         .filter(|line| line.contains("\"cell\":\"main\""));
-    assert!(cells.count() >= 3, "a line of each replica names its cell");
+    assert!(cells.count() >= 3, "each replica logs a line that names its cell");
 }

@@ -1,4 +1,5 @@
-//! Claims about three sites with a cell each: whoever is free serves, wherever the customer is at home.
+//! Tests of three sites with one cell each: any available agent can serve a customer, regardless of
+//! the customer's home cell.
 
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ fn desk_of(client: &Client, agent: &str) -> AgentDesk {
     })
 }
 
-/// Reads the desk until it tells what is wanted.
+/// Reads agent session events until one matches `wanted`.
 async fn until(desk: &mut AgentDesk, wanted: impl Fn(&DeskEvent) -> bool) -> DeskEvent {
     let reading = async {
         while let Some(event) = desk.next().await {
@@ -45,13 +46,13 @@ async fn until(desk: &mut AgentDesk, wanted: impl Fn(&DeskEvent) -> bool) -> Des
                 return event;
             }
         }
-        panic!("the desk ended before it told what is wanted");
+        panic!("the session ended before the expected event");
     };
-    timeout(WAIT, reading).await.expect("the desk tells it")
+    timeout(WAIT, reading).await.expect("the expected event arrives")
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_cell_waits_to_be_created_until_another_one_has_a_leader() {
+async fn cells_are_created_without_waiting_for_other_cells_leaders() {
     let env = memory::env(57);
     let options = DevOptions {
         one_cell: false,
@@ -63,19 +64,20 @@ async fn no_cell_waits_to_be_created_until_another_one_has_a_leader() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    // What supervisors ask of every cell from now on reaches each.
+    // From here on, a supervisor command for all cells reaches every one of them.
     timeout(Duration::from_millis(500), all)
         .await
-        .expect("every site has its cell as soon as clients are served");
+        .expect("every site has its cell as soon as the cluster serves clients");
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_of_a_site_without_agents_is_served_from_another_one_to_the_end() {
+async fn remote_agent_serves_whole_conversation() {
     let env = memory::env(51);
     let dev = with_a_cell_each(&env).await;
     let addresses = dev.api_addresses();
-    // At home in Frankfurt, at a desk that reaches Shanghai; the customer's home is Virginia.
+    // The agent's home is Frankfurt, but she connects through Shanghai. The customer's home is
+    // Virginia.
     let (agents, customers) = (
         client_of(&env, &addresses[..1]),
         client_of(&env, &addresses[1..2]),
@@ -112,7 +114,7 @@ async fn a_customer_of_a_site_without_agents_is_served_from_another_one_to_the_e
     dev.shutdown().await;
 }
 
-/// Opens a conversation about flights at an account, in English.
+/// Opens an English conversation about flights on the given channel account.
 pub(super) async fn about_flights(client: &Client, account: &str) -> String {
     let request = OpenRequest {
         account: account.to_owned(),
@@ -127,7 +129,7 @@ pub(super) async fn about_flights(client: &Client, account: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_s_capacity_holds_over_the_cells_of_all_sites() {
+async fn agent_capacity_is_enforced_across_cells() {
     let env = memory::env(52);
     let dev = with_a_cell_each(&env).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -135,7 +137,7 @@ async fn an_agent_s_capacity_holds_over_the_cells_of_all_sites() {
     for account in ["web-cn", "web-de", "web-us"] {
         ids.push(about_flights(&client, account).await);
     }
-    // In training: two chats at a time.
+    // This agent is a trainee with a capacity of two chats.
     let mut desk = desk_of(&client, "tobias-lang");
     let (mut held, mut most) = (Vec::new(), 0);
     let mut finished = Vec::new();
@@ -160,7 +162,7 @@ async fn an_agent_s_capacity_holds_over_the_cells_of_all_sites() {
             _ => {}
         }
     }
-    assert_eq!(most, 50, "two at a time, wherever they are at home");
+    assert_eq!(most, 50, "at most two conversations at a time across all cells");
     finished.sort();
     ids.sort();
     assert_eq!(finished, ids);
@@ -168,7 +170,7 @@ async fn an_agent_s_capacity_holds_over_the_cells_of_all_sites() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_goes_on_when_the_site_of_its_customer_or_of_its_agent_is_lost() {
+async fn conversation_survives_loss_of_customer_or_agent_site() {
     for lost in [1, 2] {
         let env = memory::env(53);
         let dev = with_a_cell_each(&env).await;
@@ -182,12 +184,12 @@ async fn a_conversation_goes_on_when_the_site_of_its_customer_or_of_its_agent_is
         dev.nodes()[lost].kill().await;
         timeout(WAIT, desk.reply(&id, epoch, "after"))
             .await
-            .expect("it is answered")
+            .expect("the reply is acknowledged")
             .unwrap();
         read_until(&mut conversation, "after").await;
         timeout(WAIT, conversation.send("thanks"))
             .await
-            .expect("it is answered")
+            .expect("the message is acknowledged")
             .unwrap();
         assert_eq!(
             texts(&client, &id).await,
@@ -200,7 +202,7 @@ async fn a_conversation_goes_on_when_the_site_of_its_customer_or_of_its_agent_is
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_on_hold_is_served_by_others_when_the_agent_of_another_site_has_left() {
+async fn conversation_on_hold_is_reassigned_when_remote_agent_signs_out() {
     let env = memory::env(54);
     let dev = with_a_cell_each(&env).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -215,7 +217,7 @@ async fn a_customer_on_hold_is_served_by_others_when_the_agent_of_another_site_h
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_customer_is_served_by_others_when_nothing_is_heard_of_the_agent_s_cell() {
+async fn conversation_is_reassigned_when_remote_agent_cell_is_unresponsive() {
     let env = memory::env(55);
     let dev = with_a_cell_each(&env).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -224,7 +226,7 @@ async fn a_customer_is_served_by_others_when_nothing_is_heard_of_the_agent_s_cel
     desk.reply(&id, epoch, "let me see").await.unwrap();
 
     domain::cell::arm_defects();
-    // It stops every replica of Frankfurt's cell, which is Anna's.
+    // This message halts every replica of the Frankfurt cell, which is Anna's home cell.
     let poison = SendRequest {
         conversation_id: about_flights(&client, "web-de").await,
         text: "\u{2620} evolve".to_owned(),
@@ -232,7 +234,7 @@ async fn a_customer_is_served_by_others_when_nothing_is_heard_of_the_agent_s_cel
     };
     let customer = client.customer();
     let sent = timeout(Duration::from_millis(500), customer.send(poison)).await;
-    assert!(!matches!(sent, Ok(Ok(_))), "nobody can have applied it");
+    assert!(!matches!(sent, Ok(Ok(_))), "no replica can have applied the entry");
 
     tokio::time::sleep(WAIT).await;
     let (desk, epoch) = taken(vec![desk_of(&client, "noah-bennett")], &env, &id).await;

@@ -1,4 +1,4 @@
-//! Claims about the loss of the control group's majority while a cell has its own.
+//! Tests of losing the control group's quorum while a cell keeps its own.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use super::talk_test::{client_of, formed, is_formed, opened, texts};
 use super::{Dev, DevOptions, config, dev};
 use crate::start::{Node, run};
 
-/// Two sites more, so that five vote in the control group, and the first three in the cell.
+/// Adds two sites, so that the control group has five voters while the cell keeps its original
+/// three.
 async fn with_two_more(env: &Env, dev: &Dev) -> [Node; 2] {
     let more = [
         joined_site(env, dev, "gru").await,
@@ -31,21 +32,21 @@ async fn with_two_more(env: &Env, dev: &Dev) -> [Node; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_goes_on_serving_at_every_node_that_reaches_it() {
+async fn cell_keeps_serving_without_control_group_quorum() {
     let env = memory::env(63);
     let dev = formed(&env, false).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let [gru, mex] = with_two_more(&env, &dev).await;
-    // It votes nowhere.
+    // This node is not a voter in any group.
     let near = joined(&env, &dev).await;
     join_all([iad, &gru, &mex].map(Node::kill)).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
 
     for node in [sha, fra, &near] {
         let name = &node.identity().node_name;
-        assert!(*node.ready().borrow(), "{name} takes clients");
+        assert!(*node.ready().borrow(), "{name} must be ready");
         let client = client_of(&env, &[node.addresses().api.to_string()]);
         let id = opened(&client).await;
         said(&client, &id, name).await;
@@ -58,9 +59,9 @@ async fn a_cell_goes_on_serving_at_every_node_that_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_starts_takes_no_clients_before_it_knows_which_cells_there_are() {
+async fn restarted_node_is_not_ready_until_it_knows_the_current_cells() {
     let env = memory::env(64);
-    // At ports that they have again after a restart.
+    // Use fixed ports, so that the nodes keep their addresses after a restart.
     let options = DevOptions {
         data: Some(PathBuf::from("/cluster")),
         ..DevOptions::default()
@@ -70,7 +71,8 @@ async fn a_node_that_starts_takes_no_clients_before_it_knows_which_cells_there_a
     let more = with_two_more(&env, &dev).await;
     join_all(dev.nodes().iter().chain(&more).map(Node::kill)).await;
 
-    // A majority of the cell, which may have been given up meanwhile, and two of five votes in the control group.
+    // Restart a quorum of the cell, but only two of the control group's five voters. The nodes
+    // cannot know whether the cell was abandoned in the meantime.
     let mut back = Vec::new();
     for at in [0, 1] {
         let env = Env {

@@ -1,4 +1,4 @@
-//! Claims about three nodes in one process: forming, status, restart, refusals, drain.
+//! Tests of the three-node in-process cluster: bootstrap, status, node loss and drain.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) async fn status(env: &Env, node: &Node) -> GetStatusResponse {
         .into_inner()
 }
 
-/// Asks a node until its status is as wanted.
+/// Polls a node's status until it satisfies `wanted`.
 pub(super) async fn status_until(
     env: &Env,
     node: &Node,
@@ -59,7 +59,8 @@ pub(super) async fn status_until(
     }
 }
 
-/// All is as it should be, and the cell that is shown has adopted the floor plan.
+/// Returns true if the cluster is healthy and the reported cell has adopted the routing
+/// configuration.
 fn is_ok(status: &GetStatusResponse) -> bool {
     let has_plan = status
         .floor
@@ -69,7 +70,7 @@ fn is_ok(status: &GetStatusResponse) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_nodes_form_one_cluster_that_survives_the_loss_of_any_site() {
+async fn three_nodes_form_cluster_that_tolerates_one_site_failure() {
     let env = memory::env(1);
     let dev = formed(&env).await;
     for node in dev.nodes() {
@@ -95,12 +96,12 @@ async fn three_nodes_form_one_cluster_that_survives_the_loss_of_any_site() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn once_it_is_whole_every_node_lists_the_agents_of_all_sites() {
+async fn every_node_lists_agents_of_all_sites_once_all_cells_run() {
     for seed in 1..=4 {
         let env = memory::env(seed);
         let dev = formed(&env).await;
         let whole = timeout(Duration::from_secs(20), dev.whole());
-        whole.await.expect("all cells run");
+        whole.await.expect("all cells are running");
         for address in dev.api_addresses() {
             let channel = link::connect(env.network.clone(), address, None).await;
             let mut floor = FloorServiceClient::new(channel.unwrap());
@@ -112,7 +113,7 @@ async fn once_it_is_whole_every_node_lists_the_agents_of_all_sites() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_node_is_named_and_the_rest_serve_on() {
+async fn status_names_failed_node_and_others_keep_serving() {
     let env = memory::env(2);
     let dev = formed(&env).await;
     status_until(&env, &dev.nodes()[1], is_ok).await;
@@ -125,7 +126,7 @@ async fn a_lost_node_is_named_and_the_rest_serve_on() {
     assert!(
         status
             .problems
-            .contains(&"node sha-n1 of site sha does not answer".to_owned()),
+            .contains(&"node sha-n1 at site sha is unreachable".to_owned()),
         "{:?}",
         status.problems
     );
@@ -135,7 +136,7 @@ async fn a_lost_node_is_named_and_the_rest_serve_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_hands_over_and_ends_within_its_deadline() {
+async fn drain_transfers_leadership_within_deadline() {
     let env = memory::env(3);
     let dev = formed(&env).await;
     let before = status_until(&env, &dev.nodes()[2], is_ok).await;
@@ -164,12 +165,12 @@ async fn a_drain_hands_over_and_ends_within_its_deadline() {
     assert_ne!(after.await.groups[1].leader, leader);
 }
 
-/// One more node of the first site, which holds no replica of the cell.
+/// Adds a second node at the first site. It has no replica of the cell.
 pub(super) async fn joined(env: &Env, dev: &Dev) -> Node {
     joined_at(env, dev, (0, "sha-n2")).await
 }
 
-/// One more node of the site at this place, by its name.
+/// Adds a node with the given name at the site with index `at`.
 pub(super) async fn joined_at(env: &Env, dev: &Dev, (at, name): (usize, &str)) -> Node {
     let options = DevOptions {
         port: 0,
@@ -186,20 +187,20 @@ pub(super) async fn joined_at(env: &Env, dev: &Dev, (at, name): (usize, &str)) -
     let node = run(config, env).await.unwrap();
     let mut ready = node.ready();
     let waited = timeout(Duration::from_secs(20), ready.wait_for(|ready| *ready)).await;
-    assert!(waited.is_ok(), "{name} takes calls");
+    assert!(waited.is_ok(), "{name} must become ready");
     node
 }
 
 async fn view(floor: &mut Streaming<WatchFloorResponse>) -> FloorView {
     let told = timeout(Duration::from_secs(10), floor.message()).await;
-    match told.expect("a view in time").unwrap().unwrap().response {
+    match told.expect("an update arrives in time").unwrap().unwrap().response {
         Some(Told::Floor(view)) => view,
-        other => panic!("not a view: {other:?}"),
+        other => panic!("expected a stats update, got {other:?}"),
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_replica_shows_the_floor_of_one_that_has_it_whichever_is_left() {
+async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica() {
     let env = memory::env(4);
     let dev = formed(&env).await;
     let fourth = joined(&env, &dev).await;
@@ -225,7 +226,8 @@ async fn a_node_without_a_replica_shows_the_floor_of_one_that_has_it_whichever_i
         assert_eq!(later.queues.len(), expected.queues.len());
         assert!(later.applied_index >= first.applied_index);
     }
-    // The last one, and whatever was under way: a stream for which nobody answers ends with a reason.
+    // When the last replica fails, the stream ends with a reason, after any updates that were in
+    // flight.
     dev.nodes()[2].kill().await;
     let ended = timeout(Duration::from_secs(60), async {
         loop {
@@ -237,11 +239,11 @@ async fn a_node_without_a_replica_shows_the_floor_of_one_that_has_it_whichever_i
             {
                 Some(Told::Ended(ended)) => return ended,
                 Some(Told::Floor(_)) => {}
-                None => panic!("the stream broke off without a word"),
+                None => panic!("the stream closed without a reason"),
             }
         }
     });
-    let ended = ended.await.expect("an end in time");
+    let ended = ended.await.expect("the stream ends in time");
     assert_eq!(ended.reason(), pb::api::v1::ErrorReason::NotLeader);
     assert_eq!(ended.endpoints.len(), 3);
     fourth.kill().await;

@@ -1,4 +1,4 @@
-//! Claims about a site that an operator empties, closes and opens again.
+//! Tests of draining a site, gradually or immediately, and resuming it.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn at(site: &str) -> Option<Place> {
     Some(Place { place })
 }
 
-/// Asks for `fra` to be empty, its clients sent elsewhere within a time.
+/// Drains the site `fra`, moving its clients to other sites over `spread_ms` milliseconds.
 async fn drain(operator: &mut Stubs, spread_ms: u64) {
     let drain = DrainRequest {
         request_id: operator.id(),
@@ -43,7 +43,7 @@ async fn drain(operator: &mut Stubs, spread_ms: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drained_site_leads_nothing_and_has_no_clients_until_it_is_opened_again() {
+async fn drained_site_has_no_leaders_or_clients_until_resumed() {
     let env = memory::env(91);
     let dev = with_a_cell_each(&env).await;
     let (near, drained) = (&dev.nodes()[0], &dev.nodes()[1]);
@@ -61,7 +61,7 @@ async fn a_drained_site_leads_nothing_and_has_no_clients_until_it_is_opened_agai
         is_told && leads(status, "fra-n1").is_empty() && streams(status, "fra-n1") == 0
     };
     let status = status_until(&env, near, empty).await;
-    let said = "site fra is kept empty by op: new disks".to_owned();
+    let said = "site fra was drained by op: new disks".to_owned();
     assert!(status.problems.contains(&said), "{:?}", status.problems);
     conversation
         .send("it was promised for Monday")
@@ -85,10 +85,10 @@ async fn a_drained_site_leads_nothing_and_has_no_clients_until_it_is_opened_agai
     dev.shutdown().await;
 }
 
-/// The node at which a conversation is followed from now on.
+/// Waits until the conversation stream resumes and returns the address of its node.
 async fn resumed(conversation: &mut Conversation) -> String {
     loop {
-        match conversation.next().await.expect("it goes on") {
+        match conversation.next().await.expect("the stream stays open") {
             Event::Resumed { address, .. } => return address,
             Event::Ended(error) => panic!("ended: {error}"),
             _ => {}
@@ -97,7 +97,7 @@ async fn resumed(conversation: &mut Conversation) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drained_node_leads_until_its_clients_have_left_and_those_of_others_stay_where_they_are()
+async fn draining_node_leads_until_its_clients_leave_and_other_clients_stay()
 {
     let env = memory::env(92);
     let dev = with_a_cell_each(&env).await;
@@ -114,7 +114,7 @@ async fn a_drained_node_leads_until_its_clients_have_left_and_those_of_others_st
 
     let mut operator = Stubs::at(&env, near).await;
     drain(&mut operator, 20_000).await;
-    // One of the two is told at once, the other one after ten seconds.
+    // One of the two streams is moved immediately, and the other after ten seconds.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let status = status_until(&env, near, |status| streams(status, "fra-n1") == 1).await;
     assert!(leads(&status, "fra-n1").contains(&"fra-c1".to_owned()));
@@ -127,7 +127,7 @@ async fn a_drained_node_leads_until_its_clients_have_left_and_those_of_others_st
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_is_emptied_slowly_is_empty_at_once_when_it_is_closed() {
+async fn immediate_drain_overrides_gradual_drain() {
     let env = memory::env(92);
     let dev = with_a_cell_each(&env).await;
     let (near, drained) = (&dev.nodes()[0], &dev.nodes()[1]);

@@ -1,4 +1,4 @@
-//! Claims about a site that is cut off on purpose.
+//! Tests of drills, in which a site is isolated on purpose.
 
 use pb::api::v1::{EndDrillRequest, GetStatusResponse, Health, SiteState, WithdrawSiteRequest};
 use runtime::{Env, memory};
@@ -17,7 +17,8 @@ fn leader(status: &GetStatusResponse, cell: &str) -> String {
     found.map_or_else(String::new, |group| group.leader.clone())
 }
 
-/// Withdraws Frankfurt for eight minutes, the longest drill, from the first site.
+/// Starts a cluster and, from the first site, starts a drill that isolates Frankfurt for the
+/// maximum of eight minutes.
 async fn withdrawn(env: &Env) -> (Dev, Stubs) {
     let dev = with_a_cell_each(env).await;
     let near = &dev.nodes()[0];
@@ -35,7 +36,7 @@ async fn withdrawn(env: &Env) -> (Dev, Stubs) {
     (dev, operator)
 }
 
-/// Why the drill of Frankfurt ended, once it is there again.
+/// Returns why Frankfurt's drill ended early, once the site is reachable again.
 fn ended_early(status: &GetStatusResponse) -> Option<&str> {
     let mut nodes = status.nodes.iter();
     let there = nodes.find(|node| node.site == "fra" && node.reachable)?;
@@ -43,7 +44,7 @@ fn ended_early(status: &GetStatusResponse) -> Option<&str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drill_ends_when_another_site_is_really_lost() {
+async fn drill_ends_when_another_site_really_fails() {
     let env = memory::env(96);
     let (dev, _operator) = withdrawn(&env).await;
     dev.nodes()[2].kill().await;
@@ -53,14 +54,14 @@ async fn a_drill_ends_when_another_site_is_really_lost() {
     };
     let status = status_until(&env, &dev.nodes()[0], serves).await;
     let why = ended_early(&status).unwrap();
-    assert_eq!(why, "control had no majority without fra");
+    assert_eq!(why, "control had no quorum without fra");
     for at in [0, 1] {
         dev.nodes()[at].kill().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operator_ends_a_drill_at_any_other_node() {
+async fn operator_can_end_drill_from_any_other_node() {
     let env = memory::env(97);
     let (dev, _operator) = withdrawn(&env).await;
     let mut other = Stubs::at(&env, &dev.nodes()[2]).await;
@@ -71,7 +72,7 @@ async fn an_operator_ends_a_drill_at_any_other_node() {
     other.cluster.end_drill(end.clone()).await.unwrap();
     let is_back = |status: &GetStatusResponse| ended_early(status).is_some();
     let status = status_until(&env, &dev.nodes()[0], is_back).await;
-    assert_eq!(ended_early(&status), Some("mia ended it"));
+    assert_eq!(ended_early(&status), Some("ended by mia"));
     let nowhere = EndDrillRequest {
         site: "rome".to_owned(),
         ..end
@@ -81,7 +82,7 @@ async fn an_operator_ends_a_drill_at_any_other_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_is_withdrawn_is_served_by_others_and_comes_back_by_itself() {
+async fn drilled_site_fails_over_and_returns_automatically() {
     let env = memory::env(95);
     let dev = with_a_cell_each(&env).await;
     let near = &dev.nodes()[0];
@@ -93,7 +94,7 @@ async fn a_site_that_is_withdrawn_is_served_by_others_and_comes_back_by_itself()
     let healthy = status_until(&env, near, well).await;
     let groups = healthy.groups.iter();
     let homes = groups.filter(|group| id.starts_with(&format!("c{}-", group.cell)));
-    assert_eq!(homes.count(), 1, "the id of {id} begins with its cell");
+    assert_eq!(homes.count(), 1, "the ID {id} must start with its cell number");
 
     let mut operator = Stubs::at(&env, near).await;
     let withdraw = WithdrawSiteRequest {
@@ -110,13 +111,13 @@ async fn a_site_that_is_withdrawn_is_served_by_others_and_comes_back_by_itself()
     status_until(&env, near, others_lead).await;
     let conversation = customers.customer().attach(&id, 0);
     let said = conversation.send("is anybody there?");
-    timeout(WAIT, said).await.expect("it is answered").unwrap();
+    timeout(WAIT, said).await.expect("the message is acknowledged").unwrap();
 
     let is_back = |status: &GetStatusResponse| {
         let mut nodes = status.nodes.iter();
         nodes.all(|node| node.reachable) && state(status, "fra") == SiteState::Up
     };
-    // Its minute, and the half in which it has to be well.
+    // Wait for the one-minute drill, plus the 30 s for which the site must be healthy.
     tokio::time::sleep(Duration::from_secs(90)).await;
     status_until(&env, near, is_back).await;
     let there = status(&env, &dev.nodes()[1]).await;

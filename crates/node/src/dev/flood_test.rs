@@ -1,6 +1,8 @@
-//! A client that floods its stream and reads nothing.
-//! Promise: what it can put in is bounded by what it leaves unread, and others are answered meanwhile.
-//! Not here: clients that only listen and do not read (`streams` of the black-box tests), figures (`bench`).
+//! Tests backpressure on a client that floods its stream and never reads.
+//!
+//! The number of messages that it can send is bounded, and other clients are still served. Clients
+//! that only subscribe and never read are covered by the black-box tests in `tests/streams.rs`, and
+//! throughput by `bench`.
 
 use std::time::Duration;
 
@@ -12,25 +14,26 @@ use super::DevOptions;
 use super::stubs_test::{Attached, Stubs, opening};
 use super::talk_test::{by_role, formed_with};
 
-/// What the flooder would send.
+/// Number of messages that the flooding client tries to send.
 const FLOOD: usize = 40_000;
-/// Bytes of each text: many messages, so that answers are what fills up.
+/// Size of each message. Small messages ensure that it is the responses that fill the buffers.
 const TEXT_BYTES: usize = 1_024;
-/// What it can put in before it is stopped. Answers and its own messages come back to it, which makes at least 1 KiB
-/// for each that is stored: 64 of them fill the window that it does not open. Until then 128 are proposed, and
-/// 1 MiB of its messages, which is 960, wait in the window of the node; each queue on the way, of 256 and 1,024,
-/// is counted in full.
+/// Maximum number of messages that the client can send before backpressure stops it.
+///
+/// Each stored message sends at least 1 KiB back (the response and the echo), so 64 fill the
+/// client's receive window. By then, 128 more are being proposed and 960 (1 MiB) are in the node's
+/// receive window. The two queues in between, of 256 and 1,024 messages, are counted as full.
 const TAKEN_MAX: usize = 64 + 128 + 960 + 256 + 1_024;
-/// It is stopped when it cannot put one more in for so long.
+/// The client counts as blocked when a send does not complete within this time.
 const STOPPED: Duration = Duration::from_secs(30);
-/// An answer to somebody else takes no longer.
+/// Maximum time for serving another client during the flood.
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_floods_and_reads_nothing_is_stopped_and_others_are_answered() {
+async fn flooding_client_is_blocked_and_others_are_served() {
     let env = memory::env(75);
     let floor = include_str!("reasons_test/floor.toml");
-    // Without bounds on how fast a customer may write: the harder case.
+    // Disable the customer rate limit, which is the harder case.
     let floor = floor.replace("customer_commands_max = 40", "customer_commands_max = 0");
     let options = DevOptions {
         floor: Some(floor),
@@ -38,14 +41,14 @@ async fn a_client_that_floods_and_reads_nothing_is_stopped_and_others_are_answer
     };
     let dev = formed_with(&env, options).await;
     let (_, leader) = by_role(&dev).await;
-    // At the leader, and one hop away from it.
+    // Test on the leader and on a node that forwards to it.
     for at in [leader, (leader + 1) % 3] {
         let mut node = Stubs::at(&env, &dev.nodes()[at]).await;
         let id = node.opened(&format!("flood-{at}")).await;
         let flooder = Stubs::at(&env, &dev.nodes()[at]).await;
         let stream = Attached::begin(flooder.channel, &id, 0).await.unwrap();
         let taken = flood(&stream, &id).await;
-        assert!(taken <= TAKEN_MAX, "{taken} messages were taken");
+        assert!(taken <= TAKEN_MAX, "{taken} messages were accepted");
         let others = Instant::now();
         let request = OpenRequest {
             request_id: node.id(),
@@ -60,7 +63,7 @@ async fn a_client_that_floods_and_reads_nothing_is_stopped_and_others_are_answer
         };
         node.customers.send(request).await.unwrap();
         assert!(others.elapsed() <= OTHERS_WAIT, "{:?}", others.elapsed());
-        // What was taken is there, and its reader can have it.
+        // The accepted messages are stored and readable.
         let request = GetTranscriptRequest {
             conversation_id: id,
             ..GetTranscriptRequest::default()
@@ -71,7 +74,7 @@ async fn a_client_that_floods_and_reads_nothing_is_stopped_and_others_are_answer
     dev.shutdown().await;
 }
 
-/// Sends until nothing more is taken; how many were.
+/// Sends until the stream blocks. Returns the number of messages that were accepted.
 async fn flood(stream: &Attached, id: &str) -> usize {
     let text = "x".repeat(TEXT_BYTES);
     for number in 0..FLOOD {

@@ -1,6 +1,8 @@
-//! Bytes that are no request: before HTTP/2, in its frames, in the frames of gRPC, in messages, in gRPC-Web.
-//! Promise: each connection is answered or closed within the time that a silent one has, and the node serves on.
-//! Not here: requests that can be read and hold what they may not (`hostile_test`).
+//! Tests of malformed input at every layer: before HTTP/2, in HTTP/2 frames, in gRPC frames, in
+//! messages and in gRPC-Web.
+//!
+//! Each connection is answered or closed within the idle timeout, and the node keeps serving.
+//! Well-formed requests with invalid content are tested in `hostile_test`.
 
 use std::time::Duration;
 
@@ -23,9 +25,10 @@ use super::stubs_test::{Raw, Stubs};
 use super::talk_test::formed_with;
 use super::{Dev, DevOptions};
 
-/// How HTTP/2 begins, with settings that say nothing.
+/// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const BEGUN: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
-/// No connection that says nothing more lasts longer: a ping and the wait for its answer.
+/// The longest time that an idle connection stays open: the handshake, a keepalive ping and the
+/// wait for its response.
 const SILENCE: Duration = limits::SERVER_KEEPALIVE_EVERY
     .saturating_add(limits::SERVER_KEEPALIVE_WAIT)
     .saturating_add(limits::SERVER_HANDSHAKE_WAIT);
@@ -46,23 +49,23 @@ async fn dial(env: &Env, dev: &Dev) -> BoxConn {
     env.network.dial(&api).await.unwrap()
 }
 
-/// Says these bytes and no more, and hears the other side to its end.
+/// Sends `bytes` on a new connection and reads until the node closes it.
 async fn said(env: &Env, dev: &Dev, bytes: &[u8]) -> Vec<u8> {
     let mut connection = dial(env, dev).await;
-    // The node may close while this is written: that is an answer too.
+    // The node may close the connection during the write, which is also a valid response.
     let _ = connection.write_all(bytes).await;
     let mut heard = Vec::new();
     let hearing = connection.read_to_end(&mut heard);
     let ended = timeout(SILENCE + Duration::from_secs(1), hearing).await;
     assert!(
         ended.is_ok(),
-        "{:?} holds a connection",
+        "{:?} keeps the connection open",
         Bytes::copy_from_slice(bytes)
     );
     heard
 }
 
-/// One frame of HTTP/2 with this length in its head, whatever follows.
+/// Builds an HTTP/2 frame whose header declares `length`, regardless of the payload's actual size.
 fn frame(length: u32, kind: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let mut frame = length.to_be_bytes()[1..].to_vec();
     frame.extend([kind, 0]);
@@ -72,7 +75,7 @@ fn frame(length: u32, kind: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_that_speak_no_http_2_are_answered_or_closed_and_the_node_serves_on() {
+async fn invalid_http2_is_answered_or_closed_and_node_keeps_serving() {
     let env = memory::env(72);
     let dev = floor(&env).await;
     let begun = |more: Vec<u8>| [BEGUN, &more].concat();
@@ -82,11 +85,13 @@ async fn connections_that_speak_no_http_2_are_answered_or_closed_and_the_node_se
         b"GET / HTTP/1.0\r\n\r\n".to_vec(),
         BEGUN[..20].to_vec(),
         begun(vec![0xee; 64]),
-        // A frame of 16 MiB, where 16 KiB were agreed upon; half a frame; a frame of a stream that never began.
+        // A 16 MiB frame although the limit is 16 KiB, a truncated frame, and a frame on a stream
+        // that was never opened.
         begun(frame(0x00ff_ffff, 0, 1, &[0; 100])),
         begun(frame(400, 1, 1, &[0x82; 7])),
         begun(frame(4, 0, 9, &[0; 4])),
-        // Headers that no table of the format knows; a window that grows by nothing; settings of half a size.
+        // Invalid HPACK headers, a window update of zero, and a SETTINGS frame with an invalid
+        // length.
         begun(frame(6, 1, 1, &[0xff; 6])),
         begun(frame(4, 8, 0, &[0; 4])),
         begun(frame(5, 4, 0, &[0; 5])),
@@ -104,7 +109,7 @@ async fn connections_that_speak_no_http_2_are_answered_or_closed_and_the_node_se
     dev.shutdown().await;
 }
 
-/// The reason of a refusal.
+/// Extracts the `ErrorReason` from a gRPC status.
 fn reason(status: &Status) -> ErrorReason {
     let details = status.get_error_details();
     let info = details.error_info().unwrap_or_else(|| panic!("{status:?}"));
@@ -112,7 +117,8 @@ fn reason(status: &Status) -> ErrorReason {
     ErrorReason::from_str_name(&name).unwrap_or_else(|| panic!("{status:?}"))
 }
 
-/// Posts a body to a method, whatever it holds; how the call ended.
+/// Posts a raw body to a method. Returns the response headers, merged with the trailers, and the
+/// body.
 async fn posted(node: &Stubs, path: &str, kind: &str, body: &[u8]) -> (HeaderMap, Vec<u8>) {
     let request = Request::post(format!("http://node{path}"))
         .header("content-type", kind)
@@ -129,7 +135,7 @@ async fn posted(node: &Stubs, path: &str, kind: &str, body: &[u8]) -> (HeaderMap
 }
 
 #[tokio::test(start_paused = true)]
-async fn frames_and_messages_that_are_none_are_refused_with_a_reason() {
+async fn malformed_grpc_frames_and_messages_are_refused_with_reason() {
     use ErrorReason as R;
     let env = memory::env(73);
     let dev = floor(&env).await;
@@ -138,11 +144,11 @@ async fn frames_and_messages_that_are_none_are_refused_with_a_reason() {
     let cases: [(&[u8], R); 7] = [
         (&[], R::MessageMalformed),
         (&[0, 0, 0, 0, 3, 0xff, 0xff, 0xff], R::MessageMalformed),
-        // Half a head, half a message, a flag that does not exist.
+        // A truncated header, a truncated message, and an invalid flag.
         (&[0, 0, 0], R::MessageMalformed),
         (&[0, 0, 0, 0, 100, 10, 1, b'c'], R::MessageMalformed),
         (&[7, 0, 0, 0, 0], R::MessageMalformed),
-        // It says that it is compressed, and nothing said how.
+        // The compressed flag is set, but no encoding was declared.
         (&[1, 0, 0, 0, 1, 0], R::MessageMalformed),
         (&[0, 0xff, 0xff, 0xff, 0xff], R::MessageTooLarge),
     ];
@@ -153,7 +159,8 @@ async fn frames_and_messages_that_are_none_are_refused_with_a_reason() {
         assert_eq!(status.code(), Code::InvalidArgument, "{body:?}");
         let (headers, _) = posted(&node, WATCH, "application/grpc", body).await;
         let status = Status::from_header_map(&headers).unwrap();
-        // Nothing at all is a request to watch that asks for nothing in particular, but it must be said.
+        // An empty watch request is valid, but it must still be sent as a message. An empty body is
+        // malformed.
         assert_eq!(reason(&status), expected, "{body:?}");
     }
     let begin = attach_request::Request::Begin(AttachBegin {
@@ -169,7 +176,7 @@ async fn frames_and_messages_that_are_none_are_refused_with_a_reason() {
         let status = loop {
             match down.message().await {
                 Ok(Some(_)) => {}
-                Ok(None) => panic!("it ended without a word"),
+                Ok(None) => panic!("the stream closed without an error"),
                 Err(status) => break status,
             }
         };
@@ -180,7 +187,7 @@ async fn frames_and_messages_that_are_none_are_refused_with_a_reason() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_browser_that_sends_garbage_is_told_so() {
+async fn malformed_grpc_web_is_refused_with_reason() {
     let env = memory::env(74);
     let dev = floor(&env).await;
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
@@ -194,7 +201,7 @@ async fn a_browser_that_sends_garbage_is_told_so() {
     ];
     for (kind, body) in bodies {
         let (headers, _) = posted(&node, SEND, kind, body).await;
-        let status = Status::from_header_map(&headers).expect("it is answered");
+        let status = Status::from_header_map(&headers).expect("the response has a gRPC status");
         assert_eq!(status.code(), Code::InvalidArgument, "{kind} {body:?}");
         let bad = [ErrorReason::MessageMalformed, ErrorReason::MessageTooLarge];
         assert!(

@@ -1,4 +1,5 @@
-//! Claims about a cell whose majority is gone for good while the cluster lives.
+//! Tests of abandoning a cell that has permanently lost its quorum while the rest of the cluster is
+//! running.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use super::recover_test::started;
 use super::talk_test::{WAIT, client_of, formed_with};
 use crate::start::Node;
 
-/// A machine of its own.
+/// Returns an environment with its own disk, as on a separate machine.
 fn machine(env: &Env) -> Env {
     Env {
         disk: Arc::new(MemoryDisk::default()),
@@ -41,11 +42,12 @@ async fn give_up(client: &Client, cell: &str) -> Result<(), ErrorReason> {
 async fn is_lost(env: &Env, node: &Node, conversation: &str) {
     let client = client_of(env, &[node.addresses().api.to_string()]);
     let refused = client.customer().transcript(conversation).await;
-    let refused = refused.expect_err("its cell is gone");
+    let refused = refused.expect_err("the conversation's cell was abandoned");
     assert_eq!(refused.reason, ErrorReason::ConversationLost);
 }
 
-/// Whether a cell, once it runs, pauses what a supervisor has paused everywhere.
+/// Waits until the named cell is running, then returns whether it has the queue pause that a
+/// supervisor applied to all cells.
 async fn pauses(node: &Node, name: &str) -> bool {
     let running = async {
         loop {
@@ -58,7 +60,7 @@ async fn pauses(node: &Node, name: &str) -> bool {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let cell = timeout(WAIT, running).await.expect("it runs");
+    let cell = timeout(WAIT, running).await.expect("the cell starts running");
     let paused = node.inside().with_cell(cell, |cell, _| {
         let queue = cell.state().queue(&"city-zh".parse().unwrap());
         queue.is_some_and(|queue| queue.paused_by().is_some())
@@ -67,7 +69,7 @@ async fn pauses(node: &Node, name: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_that_lost_its_majority_is_given_up_and_never_serves_again() {
+async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     let env = memory::env(62);
     let options = DevOptions {
         port: 0,
@@ -78,14 +80,14 @@ async fn a_cell_that_lost_its_majority_is_given_up_and_never_serves_again() {
     };
     let dev = formed_with(&env, options).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("three nodes")
+        panic!("expected three nodes")
     };
     let client = client_of(&env, &dev.api_addresses()[..2]);
     let before = open(&client, "joao", "hello").await;
     let far = machine(&env);
     let gru = joined_at(&far, &dev, "gru").await;
     let gone = timeout(WAIT, begun_elsewhere(&client, &before)).await;
-    let gone = gone.expect("the fourth site has a cell of its own");
+    let gone = gone.expect("the fourth site gets its own cell");
     let mex = joined_at(&machine(&env), &dev, "mex").await;
     let five_vote = |status: &GetStatusResponse| {
         let voters = status.groups[0].members.iter().filter(|one| one.voter);
@@ -94,25 +96,25 @@ async fn a_cell_that_lost_its_majority_is_given_up_and_never_serves_again() {
     status_until(&env, sha, five_vote).await;
 
     let refused = give_up(&client, "gru-c1").await;
-    assert_eq!(refused, Err(ErrorReason::WrongState), "it serves");
+    assert_eq!(refused, Err(ErrorReason::WrongState), "a working cell cannot be abandoned");
     gru.kill().await;
     iad.kill().await;
     tokio::time::sleep(Duration::from_secs(10)).await;
-    give_up(&client, "gru-c1").await.expect("it is lost");
+    give_up(&client, "gru-c1").await.expect("a cell without quorum can be abandoned");
     give_up(&client, "gru-c1")
         .await
-        .expect("said again it is still so");
+        .expect("abandoning is idempotent");
     is_lost(&env, fra, &gone.conversation_id).await;
     let begun = open(&client, "maria", "hello").await;
     assert_ne!(
         cell_of(&begun),
         cell_of(&gone),
-        "her region has another cell"
+        "the customer's region has moved to another cell"
     );
 
     pause_city(&client).await;
 
-    // Two of its three voters come back, and know nothing of it.
+    // Two of the cell's three voters restart, unaware that it was abandoned.
     let gru = joined_at(&far, &dev, "gru").await;
     let iad = started(&env, 2, "iad", &[]).await.unwrap();
     for node in [&gru, &iad, sha] {
@@ -125,7 +127,7 @@ async fn a_cell_that_lost_its_majority_is_given_up_and_never_serves_again() {
     assert_eq!(status.given_up[0].cell, "gru-c1");
     assert!(
         pauses(&gru, "gru-c2").await,
-        "it was not there when it was said"
+        "a new cell must inherit an earlier pause"
     );
     for node in [&gru, &iad, &mex, sha, fra] {
         node.kill().await;

@@ -1,8 +1,10 @@
-//! Requests that nobody would send: every method of the public API, every field of what it takes, drawn from the
-//! compiled schema, so that what is added to it is asked too.
-//! Promise: each is answered or refused with a reason that is no defect; nothing panics, no replica stops, and
-//! the nodes serve on.
-//! Not here: bytes that are no request at all (`garbage_test`), the reasons one by one (`reasons_test`).
+//! Property test that sends random requests to every method of the public API.
+//!
+//! Requests are generated from the compiled schema, so new methods and fields are covered
+//! automatically. Each request must succeed or be refused with a reason other than an internal
+//! error. Nothing may panic, no replica may halt, and the nodes must keep serving.
+//!
+//! Malformed bytes are tested in `garbage_test`, and individual error reasons in `reasons_test`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,15 +32,15 @@ use super::proof_test::cell;
 use super::stubs_test::{Raw, Stubs, opening};
 use super::talk_test::formed_with;
 
-/// The package that clients may call.
+/// The protobuf package of the public API.
 const PUBLIC: &str = "antiphon.api.v1";
-/// Requests of one run.
+/// Number of generated requests per run.
 const CASES: usize = 1_500;
-/// Messages of one stream at most.
+/// Maximum number of messages sent on one stream.
 const STREAM_MAX: usize = 5;
-/// Messages inside messages.
+/// Maximum nesting depth of generated messages.
 const DEPTH_MAX: usize = 3;
-/// How long the answers to one stream are listened to.
+/// How long to read the responses of one stream.
 const LISTEN: Duration = Duration::from_secs(12);
 
 /// One method of the API.
@@ -50,7 +52,7 @@ struct Method {
     streams: bool,
 }
 
-/// The public API, as it was compiled in.
+/// The methods and messages of the public API, from the compiled descriptors.
 struct Schema {
     methods: Vec<Method>,
     messages: BTreeMap<String, DescriptorProto>,
@@ -77,7 +79,7 @@ impl Schema {
         Self { methods, messages }
     }
 
-    /// A message of a type, encoded.
+    /// Generates an encoded message of the named type.
     fn message(&self, name: &str, known: &[String], depth: usize) -> BoxedStrategy<Vec<u8>> {
         let found = self.messages.get(name).filter(|_| depth < DEPTH_MAX);
         let Some(message) = found else {
@@ -90,7 +92,7 @@ impl Schema {
         fields.prop_map(|fields| fields.concat()).boxed()
     }
 
-    /// A field with its key, more than one of it if there may be, or nothing.
+    /// Generates an encoded field. It may be absent, or occur several times if it is repeated.
     fn field(
         &self,
         field: &FieldDescriptorProto,
@@ -114,7 +116,8 @@ impl Schema {
             Label::Repeated => 0..20_usize,
             _ => 0..2,
         };
-        // Nearly always there: what lacks an id is refused before anything else is looked at.
+        // Usually set the field, because a request without an ID is refused before anything else is
+        // validated.
         let often = vec(one.clone(), 1..=1).prop_map(|some| some.concat());
         let maybe = vec(one, times).prop_map(|some| some.concat());
         prop_oneof![8 => often, 2 => maybe].boxed()
@@ -146,7 +149,7 @@ fn numbers() -> BoxedStrategy<u64> {
     .boxed()
 }
 
-/// What may stand in a text: most often something that is known, or has the right form.
+/// Generates the value of a string field. Most values are known names or well-formed IDs.
 fn text(field: &str, known: &[String]) -> BoxedStrategy<String> {
     let fresh = any::<u64>().prop_map(|n| format!("r{n:x}"));
     let known = proptest::sample::select(known.to_vec());
@@ -157,7 +160,7 @@ fn text(field: &str, known: &[String]) -> BoxedStrategy<String> {
     prop_oneof![6 => usual, 1 => odd(), 1 => random()].boxed()
 }
 
-/// Texts at the edges of what is allowed, and beyond.
+/// Generates strings at and beyond the limits of what is valid.
 fn odd() -> BoxedStrategy<String> {
     let texts = [
         String::new(),
@@ -192,7 +195,7 @@ fn random() -> BoxedStrategy<String> {
     chars.prop_map(|chars| chars.into_iter().collect()).boxed()
 }
 
-/// What a run draws: a method and the messages for it.
+/// A generated test case: a method and its request messages.
 type Case = (Method, Vec<Vec<u8>>);
 
 fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
@@ -208,27 +211,27 @@ fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
     proptest::strategy::Union::new(all).boxed()
 }
 
-/// A refusal of ours, and no defect.
+/// Checks that a status is one of the API's own refusals and not an internal error.
 fn is_sound(status: &Status) -> Result<(), String> {
     let details = status.get_error_details();
-    let info = details.error_info().ok_or("it has no reason")?;
+    let info = details.error_info().ok_or("the status has no error reason")?;
     if info.domain != "antiphon" {
-        return Err(format!("its reason is of {}", info.domain));
+        return Err(format!("unexpected error domain {}", info.domain));
     }
     let name = format!("ERROR_REASON_{}", info.reason);
     let reason = ErrorReason::from_str_name(&name);
-    is_sound_reason(reason.ok_or("its reason is not in the schema")?)
+    is_sound_reason(reason.ok_or("the error reason is not in the schema")?)
 }
 
 fn is_sound_reason(reason: ErrorReason) -> Result<(), String> {
     use ErrorReason as R;
     match reason {
-        R::Internal | R::MachineDefect => Err("it is a defect".to_owned()),
+        R::Internal | R::MachineDefect => Err("the reason is an internal error".to_owned()),
         _ => Ok(()),
     }
 }
 
-/// What a message of a stream says of refusals.
+/// Checks the refusal in a stream message, if it has one.
 fn is_sound_message(path: &str, message: &[u8]) -> Result<(), String> {
     let sound = |refusal: Option<Refusal>| is_sound_reason(refusal.unwrap_or_default().reason());
     if path.ends_with("/Attach") {
@@ -270,12 +273,12 @@ async fn answered(raw: &Raw, (method, messages): Case) -> Result<(), String> {
             }
         }
     };
-    // A stream that only goes down does not end.
+    // A server-streaming call does not end by itself, so a timeout is a success.
     timeout(LISTEN, listening).await.unwrap_or(Ok(()))
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_is_asked_has_an_answer_or_a_reason_and_the_nodes_serve_on() {
+async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     let env = memory::env(71);
     let floor = include_str!("reasons_test/floor.toml").to_owned();
     let options = DevOptions {
@@ -300,7 +303,7 @@ async fn whatever_is_asked_has_an_answer_or_a_reason_and_the_nodes_serve_on() {
     let drawn = cases(&Schema::compiled(), &known);
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
-    // All of a run are told at once, the first of each method.
+    // Collect the first failure of each method and report them together.
     let mut found = BTreeMap::new();
     for number in 0..CASES {
         let case = drawn.new_tree(&mut runner).unwrap().current();
@@ -320,7 +323,8 @@ async fn whatever_is_asked_has_an_answer_or_a_reason_and_the_nodes_serve_on() {
     dev.shutdown().await;
 }
 
-/// Somebody may have paused the line in between.
+/// Asserts that the node still opens conversations. A random request may have paused the queue, so
+/// resume it first.
 async fn still_serves(node: &mut Stubs) {
     let resume = ResumeQueueRequest {
         queue: "strict".to_owned(),

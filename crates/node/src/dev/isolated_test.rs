@@ -1,4 +1,4 @@
-//! Claims about what a site does for its customers while it reaches no majority.
+//! Tests of spooling: how a site serves its customers while it cannot reach a quorum.
 
 use std::path::PathBuf;
 
@@ -26,7 +26,8 @@ use super::talk_test::{WAIT, client_of, is_formed, opened, texts};
 use super::{Dev, DevOptions, SITES, config, dev};
 use crate::start::Node;
 
-/// Three sites on disks of their own, at ports that they have again after a restart. Customers have a level.
+/// Returns options for three sites with persistent data and fixed ports, so that nodes can be
+/// restarted. The routing configuration adds a `level` customer attribute.
 pub(super) fn options() -> DevOptions {
     let level = "[attribute.level]\nvalues = [\"gold\"]\n";
     DevOptions {
@@ -37,24 +38,26 @@ pub(super) fn options() -> DevOptions {
     }
 }
 
-/// On the sample floor, where the queue of the tests stores messages of a site that is cut off.
+/// Starts a cluster with the sample routing configuration, whose test queue spools messages at an
+/// isolated site.
 pub(super) async fn formed(env: &Env) -> Dev {
     let dev = dev(env.clone(), options()).await.unwrap();
     is_formed(&dev).await;
     dev
 }
 
-/// The nodes at these places go on with what they have.
+/// Restarts the nodes with the given indexes from their existing data.
 pub(super) async fn back<const N: usize>(env: &Env, places: [usize; N]) -> [Node; N] {
     let nodes = places.map(|at| serving(env, config(&options(), at)));
     let nodes = join_all(nodes).await.into_iter().map(Result::unwrap);
     let nodes: Vec<Node> = nodes.collect();
     nodes
         .try_into()
-        .unwrap_or_else(|_| panic!("as many as places"))
+        .unwrap_or_else(|_| panic!("expected one node per index"))
 }
 
-/// Says something at a site that is cut off.
+/// Sends a message at an isolated site and asserts that it is spooled. Returns the stream and the
+/// request ID.
 async fn stored(client: &Client, id: &str, text: &str) -> (Conversation, String) {
     let mut conversation = client.customer().attach(id, 0);
     let unsent = conversation.send(text).await.unwrap_err();
@@ -68,18 +71,18 @@ async fn stored(client: &Client, id: &str, text: &str) -> (Conversation, String)
         }
         panic!("the stream has ended");
     };
-    let request_id = timeout(WAIT, told).await.expect("it is told");
+    let request_id = timeout(WAIT, told).await.expect("the spooled event arrives");
     assert_eq!(request_id, unsent.draft.request_id);
     (conversation, request_id)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_is_cut_off_stores_a_message_and_it_gets_through_once_when_the_others_are_back()
+async fn isolated_site_spools_message_and_delivers_it_once_after_recovery()
 {
     let env = memory::env(101);
     let dev = formed(&env).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let near = joined(&env, &dev).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
@@ -91,13 +94,13 @@ async fn a_site_that_is_cut_off_stores_a_message_and_it_gets_through_once_when_t
     let (mut conversation, request_id) = stored(&client, &id, "is anybody there?").await;
     let waits = |status: &GetStatusResponse| {
         let mut problems = status.problems.iter();
-        problems.any(|said| said.contains("1 customer's message is stored here"))
+        problems.any(|said| said.contains("1 customer message is spooled on this node"))
     };
     status_until(&env, sha, waits).await;
     assert_eq!(
         near.inside().stored_messages(),
         1,
-        "its site's other node has it too"
+        "the site's other node has a copy"
     );
 
     let [fra, iad] = back(&env, [1, 2]).await;
@@ -110,7 +113,7 @@ async fn a_site_that_is_cut_off_stores_a_message_and_it_gets_through_once_when_t
         panic!("the stream has ended");
     };
     assert_eq!(
-        timeout(WAIT, acked).await.expect("it gets through"),
+        timeout(WAIT, acked).await.expect("the message is delivered"),
         request_id
     );
     let well = |status: &GetStatusResponse| status.health() == Health::Ok;
@@ -122,7 +125,7 @@ async fn a_site_that_is_cut_off_stores_a_message_and_it_gets_through_once_when_t
     }
 }
 
-/// A customer writes at a node of the site that is cut off, and is told that the message is stored.
+/// Sends a customer message through `node` at the isolated site and asserts that it is spooled.
 pub(super) async fn is_stored_by(env: &Env, node: &Node, conversation: &str) {
     let cut = |status: &GetStatusResponse| state(status, "sha") == SiteState::Isolated;
     status_until(env, node, cut).await;
@@ -139,18 +142,18 @@ pub(super) async fn is_stored_by(env: &Env, node: &Node, conversation: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_replica_has_the_message_stored_by_the_one_of_its_site_that_has_one() {
+async fn node_without_replica_spools_through_local_node_with_replica() {
     let env = memory::env(104);
     let dev = formed(&env).await;
     let near = joined(&env, &dev).await;
-    assert!(near.cells().all().is_empty(), "its site votes already");
+    assert!(near.cells().all().is_empty(), "the site already has a voter");
     let client = client_of(&env, &dev.api_addresses());
     let id = opened(&client).await;
     dev.nodes()[1].kill().await;
     dev.nodes()[2].kill().await;
     is_stored_by(&env, &near, &id).await;
     for node in [&dev.nodes()[0], &near] {
-        assert_eq!(node.inside().stored_messages(), 1, "both nodes keep it");
+        assert_eq!(node.inside().stored_messages(), 1, "both nodes store the message");
     }
     let [fra, iad] = back(&env, [1, 2]).await;
     let well = |status: &GetStatusResponse| status.health() == Health::Ok;
@@ -162,14 +165,14 @@ async fn a_node_without_a_replica_has_the_message_stored_by_the_one_of_its_site_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_left_a_cell_has_the_message_stored_by_the_one_of_its_site_that_votes_there()
+async fn former_replica_spools_through_local_voter()
  {
     let env = memory::env(107);
     let dev = formed(&env).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
-    // It votes beside the first one of its site as long as another site has a second node, too.
+    // The site's second node is only a voter while another site also has a second node.
     let near = joined(&env, &dev).await;
     let far = joined_at(&env, &dev, (1, "fra-n2")).await;
     status_until(&env, sha, |_| near.cells().seated().len() == SITES.len()).await;
@@ -184,7 +187,7 @@ async fn a_node_that_has_left_a_cell_has_the_message_stored_by_the_one_of_its_si
     tokio::time::sleep(WAIT).await;
     far.kill().await;
 
-    // Its replicas have not heard of this conversation.
+    // The node's former replicas never saw this conversation.
     let client = client_of(&env, &dev.api_addresses());
     let id = opened(&client).await;
     fra.kill().await;
@@ -197,7 +200,7 @@ async fn a_node_that_has_left_a_cell_has_the_message_stored_by_the_one_of_its_si
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_for_a_cell_out_of_reach_is_stored_though_its_site_reaches_the_majority_of_others()
+async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
  {
     let env = memory::env(105);
     let dev = ready_for_a_fourth(&env).await;
@@ -205,16 +208,16 @@ async fn a_message_for_a_cell_out_of_reach_is_stored_though_its_site_reaches_the
     let before = open(&client, "joao", "hello").await;
     let gru = late_site_test::joined(&env, &dev, "gru").await;
     let there = timeout(WAIT, begun_elsewhere(&client, &before)).await;
-    let there = there.expect("the fourth site has a cell of its own");
+    let there = there.expect("the fourth site gets its own cell");
 
-    // Two of the three nodes that vote in it are lost, and one of the three that vote in each other cell.
+    // Kill two of this cell's three voters. Every other cell only loses one of three.
     let cell = CellId(cell_of(&there)[1..].parse().unwrap());
     let members = dev.nodes()[0].inside().control().cells[&cell]
         .members
         .clone();
     let votes = |node: &&Node| members.values().any(|id| id.0 == node.identity().node_id);
     let [near, lost] = dev.nodes().iter().filter(votes).collect::<Vec<_>>()[..] else {
-        panic!("two of the first sites vote in it");
+        panic!("two of the original sites must be voters in the new cell");
     };
     gru.kill().await;
     lost.kill().await;
@@ -231,7 +234,7 @@ async fn a_message_for_a_cell_out_of_reach_is_stored_though_its_site_reaches_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stored_message_whose_conversation_has_ended_meanwhile_begins_another_one() {
+async fn spooled_message_for_closed_conversation_opens_new_one() {
     let env = memory::env(102);
     let dev = formed(&env).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
@@ -252,7 +255,7 @@ async fn a_stored_message_whose_conversation_has_ended_meanwhile_begins_another_
     for at in [1, 2] {
         dev.nodes()[at].kill().await;
     }
-    // Its customer goes away, and its node fails before it reaches anybody.
+    // The customer disconnects, and the node fails before it can deliver the message.
     drop(stored(&client, &id, "is anybody there?").await);
     dev.nodes()[0].kill().await;
     let [fra, iad] = back(&env, [1, 2]).await;
@@ -271,7 +274,7 @@ async fn a_stored_message_whose_conversation_has_ended_meanwhile_begins_another_
         ..OpenRequest::default()
     };
     let found = others.customer().open(again).await.unwrap();
-    assert!(found.existing, "the message has opened it");
+    assert!(found.existing, "the spooled message opened a conversation");
     assert_ne!(found.conversation_id, id);
     assert_eq!(texts(&others, &id).await, ["hello"]);
     let new = texts(&others, &found.conversation_id).await;
@@ -287,10 +290,10 @@ async fn a_stored_message_whose_conversation_has_ended_meanwhile_begins_another_
     }
 }
 
-/// What new customers say, in this order.
+/// The messages that new customers send, in order.
 pub(super) const SAID: [&str; 3] = ["is anybody there?", "I need help", "thank you"];
 
-/// An opening with one of these.
+/// Returns an open request with the `nth` message from `MESSAGES`.
 pub(super) fn saying(customer: &str, nth: usize) -> OpenRequest {
     OpenRequest {
         request_id: format!("{customer}-{nth}"),
@@ -303,7 +306,7 @@ pub(super) fn saying(customer: &str, nth: usize) -> OpenRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_new_customer_writes_at_a_site_that_is_cut_off_becomes_one_conversation_in_its_order()
+async fn spooled_messages_of_new_customer_form_one_conversation_in_order()
  {
     let env = memory::env(106);
     let dev = formed(&env).await;
@@ -321,7 +324,8 @@ async fn what_a_new_customer_writes_at_a_site_that_is_cut_off_becomes_one_conver
     }
     assert_eq!(dev.nodes()[0].inside().stored_messages(), 4);
 
-    // The node fails before it reaches anybody. One of the two asks again elsewhere meanwhile.
+    // The node fails before it can deliver the messages. Meanwhile, one of the two customers
+    // retries at another site.
     dev.nodes()[0].kill().await;
     let [fra, iad] = back(&env, [1, 2]).await;
     let led = |status: &GetStatusResponse| {
@@ -331,7 +335,7 @@ async fn what_a_new_customer_writes_at_a_site_that_is_cut_off_becomes_one_conver
     status_until(&env, &fra, led).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
     let begun = others.customer().open(saying("joan", 0)).await.unwrap();
-    assert!(!begun.existing, "nobody has heard of it here");
+    assert!(!begun.existing, "the other sites have not received the spooled messages");
     let [sha] = back(&env, [0]).await;
     let well = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, &sha, well).await;
@@ -347,7 +351,7 @@ async fn what_a_new_customer_writes_at_a_site_that_is_cut_off_becomes_one_conver
     }
 }
 
-/// A queue that has been open once.
+/// Configuration for a queue that was only open on one day in the past.
 const RELIC: &str = r#"
 [hours.once]
 time_zone = "Europe/Berlin"
@@ -355,15 +359,15 @@ open = ["2001-01-01 00:00-24:00"]
 
 [queue.relic]
 hours = "once"
-when_isolated = "store"
+when_isolated = "spool"
 skills = { account = 1 }
 languages = { en = 1 }
-widen = [{ after = "10m", anybody = true }]
+overflow = [{ after = "10m", any_agent = true }]
 texts.closed = "We open again: {opens}"
 "#;
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_is_cut_off_stores_nothing_for_a_closed_queue_and_tells_when_it_opens() {
+async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     let env = memory::env(109);
     let floor = options().floor.map(|floor| format!("{floor}{RELIC}"));
     let options = DevOptions { floor, ..options() };
@@ -388,7 +392,7 @@ async fn a_site_that_is_cut_off_stores_nothing_for_a_closed_queue_and_tells_when
     sha.kill().await;
 }
 
-/// Why each message was refused that a node stores.
+/// Returns the last refusal reason of each message in a node's spool.
 pub(super) async fn why_refused(node: &mut Stubs) -> Vec<String> {
     let request = ListStoredMessagesRequest::default();
     let stored = node.cluster.list_stored_messages(request).await.unwrap();
@@ -397,7 +401,7 @@ pub(super) async fn why_refused(node: &mut Stubs) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_refused_when_a_site_is_back_holds_up_no_other_customer_until_it_is_let_go() {
+async fn refused_spooled_message_does_not_block_other_customers_and_can_be_dropped() {
     let env = memory::env(108);
     let dev = formed(&env).await;
     let sha = &dev.nodes()[0];
@@ -420,7 +424,7 @@ async fn what_is_refused_when_a_site_is_back_holds_up_no_other_customer_until_it
     let refused = refused.unwrap_err().get_error_details();
     assert_eq!(refused.error_info().unwrap().reason, "STORED_HERE");
 
-    // The queue is paused and takes nobody new. Soon after that the site is cut off once more.
+    // The paused queue refuses the spooled message. Soon afterward, the site is isolated again.
     let others = back(&env, [1, 2]).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(sha.inside().stored_messages(), 1);
@@ -436,10 +440,10 @@ async fn what_is_refused_when_a_site_is_back_holds_up_no_other_customer_until_it
         }
     };
     let soon = timeout(Duration::from_secs(10), is_through).await;
-    soon.expect("it waits for nobody else");
+    soon.expect("delivery does not wait for the other customer's message");
     assert_eq!(texts(&client, &id).await, ["hello", "is anybody there?"]);
 
-    // Nobody waits for what an operator has let go of.
+    // An operator can drop the refused message from the spool.
     let let_go = DropStoredMessageRequest {
         message_id: "joan-0".to_owned(),
         account: "web-us".to_owned(),

@@ -1,4 +1,4 @@
-//! Claims about a site that joins a cluster which serves already.
+//! Tests of adding a site to a running cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use super::talk_test::{WAIT, client_of, formed_with, taken};
 use super::{Dev, DevOptions, config};
 use crate::start::Node;
 
-/// The sample plan with a site more, its account and its only agent.
+/// Returns the sample routing configuration with a fourth site, its channel account and its only
+/// agent.
 pub(super) fn floor() -> String {
     format!(
         "{}{}",
@@ -25,7 +26,7 @@ pub(super) fn floor() -> String {
 name = "São Paulo"
 time_zone = "America/Sao_Paulo"
 
-[account.web-br]
+[channel_account.web-br]
 channel = "web"
 site = "gru"
 queue = "account-en"
@@ -47,7 +48,7 @@ pub(super) async fn joined(env: &Env, dev: &Dev, site: &str) -> Node {
     joined_at(&machine, dev, site).await
 }
 
-/// A node of a further site, on the disk of `machine`.
+/// Starts a node at a new site, using the disk of `machine`.
 pub(super) async fn joined_at(machine: &Env, dev: &Dev, site: &str) -> Node {
     let options = DevOptions {
         port: 0,
@@ -60,7 +61,7 @@ pub(super) async fn joined_at(machine: &Env, dev: &Dev, site: &str) -> Node {
     serving(machine, config).await.unwrap()
 }
 
-/// Three sites with a cell each, whose floor has room for a fourth.
+/// Starts three sites with one cell each and a routing configuration that includes a fourth site.
 pub(super) async fn ready_for_a_fourth(env: &Env) -> Dev {
     let options = DevOptions {
         one_cell: false,
@@ -70,7 +71,7 @@ pub(super) async fn ready_for_a_fourth(env: &Env) -> Dev {
     formed_with(env, options).await
 }
 
-/// A supervisor pauses `city-zh` in all cells that there are.
+/// Pauses the queue `city-zh` in all existing cells.
 pub(super) async fn pause_city(client: &Client) {
     let pause = PauseQueueRequest {
         queue: "city-zh".to_owned(),
@@ -92,13 +93,14 @@ pub(super) async fn open(client: &Client, customer: &str, text: &str) -> OpenRes
     client.customer().open(request).await.unwrap()
 }
 
-/// The cell that a conversation's id names.
+/// Returns the cell part of a conversation's ID.
 pub(super) fn cell_of(opened: &OpenResponse) -> &str {
     let (cell, _) = opened.conversation_id.split_once('-').unwrap();
     cell
 }
 
-/// The first conversation of a new customer that begins in another cell than one before.
+/// Opens conversations for new customers until one is in a different cell than `before`, and
+/// returns it.
 pub(super) async fn begun_elsewhere(client: &Client, before: &OpenResponse) -> OpenResponse {
     for number in 0.. {
         let opened = open(client, &format!("c{number}"), "hi").await;
@@ -107,10 +109,10 @@ pub(super) async fn begun_elsewhere(client: &Client, before: &OpenResponse) -> O
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
-    unreachable!("numbers do not end");
+    unreachable!("the loop is infinite");
 }
 
-/// Whether Rosa is logged in at a cell, by the replica of a node.
+/// Returns true if the node's replica of `cell` shows the agent Rosa as signed in.
 fn has_session(node: &Node, cell: CellId) -> bool {
     let rosa: AgentId = "rosa".parse().unwrap();
     let session = node.inside().with_cell(cell, |cell, _| {
@@ -130,7 +132,7 @@ pub(super) fn rosa(client: &Client) -> AgentDesk {
 }
 
 #[tokio::test(start_paused = true)]
-async fn its_customers_and_agents_move_to_its_own_cell_and_what_is_open_stays() {
+async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_stay() {
     let env = memory::env(61);
     let dev = ready_for_a_fourth(&env).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -142,7 +144,7 @@ async fn its_customers_and_agents_move_to_its_own_cell_and_what_is_open_stays() 
     let late = joined(&env, &dev, "gru").await;
     let moved = timeout(WAIT, begun_elsewhere(&client, &before))
         .await
-        .expect("customers begin in the new cell");
+        .expect("new conversations open in the new cell");
 
     let own = CellId(cell_of(&moved)[1..].parse().unwrap());
     let is_paused = late.inside().with_cell(own, |cell, _| {
@@ -152,19 +154,19 @@ async fn its_customers_and_agents_move_to_its_own_cell_and_what_is_open_stays() 
     assert_eq!(
         is_paused,
         Some(true),
-        "what holds everywhere holds there too"
+        "a cluster-wide pause also applies to the new cell"
     );
 
     let again = open(&client, "joao", "are you there?").await;
     assert_eq!(again.conversation_id, before.conversation_id);
     assert!(again.existing);
-    // Rosa works on in her session, and only when she has logged out does she belong to the new cell.
+    // Rosa's current session continues. She only moves to the new cell after she signs out.
     let id = &before.conversation_id;
     desk.reply(id, epoch, "of course").await.unwrap();
     desk.close(id, epoch, "done").await.unwrap();
     desk.finish_wrap_up(id, epoch).await.unwrap();
     let next = open(&client, "joao", "one more thing").await;
-    assert_eq!(cell_of(&next), cell_of(&moved), "nothing is open any more");
+    assert_eq!(cell_of(&next), cell_of(&moved), "the customer has no open conversation in the old cell");
     desk.log_out().await.unwrap();
     drop(desk);
     tokio::time::sleep(WAIT).await;
@@ -176,20 +178,21 @@ async fn its_customers_and_agents_move_to_its_own_cell_and_what_is_open_stays() 
     };
     timeout(WAIT, is_there)
         .await
-        .expect("she belongs to the new cell");
+        .expect("the agent moves to the new cell");
     late.kill().await;
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_begins_although_the_leader_of_the_control_group_has_no_replica_of_it() {
+async fn cell_starts_although_control_leader_has_no_replica_of_it() {
     let env = memory::env(62);
     let options = DevOptions {
         one_cell: false,
         ..DevOptions::default()
     };
     let dev = formed_with(&env, options).await;
-    // It votes here, in Frankfurt and in Virginia; Shanghai leads the control group.
+    // The new cell's voters are at this site, Frankfurt and Virginia, while Shanghai leads the
+    // control group.
     let late = joined(&env, &dev, "bom").await;
     let runs = async {
         loop {
@@ -204,7 +207,7 @@ async fn a_cell_begins_although_the_leader_of_the_control_group_has_no_replica_o
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, runs).await.expect("its own cell runs");
+    timeout(WAIT, runs).await.expect("the new site's cell starts running");
     late.kill().await;
     dev.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Claims about who votes while the cluster serves: nodes that are taken out for good, and sites that stay away.
+//! Tests of membership changes in a running cluster: removing nodes and replacing sites that stay
+//! down.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use super::{Dev, DevOptions, late_site_test};
 use crate::archive::cap_test::{PRUNED, two_days, two_days_with, without_room};
 use crate::start::archive_options;
 
-/// Who votes in a group.
+/// Returns the names of a group's voters.
 pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String> {
     let found = status.groups.iter().find(|found| found.group == group);
     let members = found.map(|group| &group.members[..]).unwrap_or_default();
@@ -32,7 +33,8 @@ pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String
     voters.map(|voter| voter.node.clone()).collect()
 }
 
-/// Whether the first node is out, of every group too, and the second one of its site has its votes.
+/// Returns true if `sha-n1` was removed from the cluster and all groups, and `sha-n2` has taken
+/// over its votes.
 fn is_replaced(status: &GetStatusResponse) -> bool {
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let mut members = status.groups.iter().flat_map(|group| &group.members);
@@ -51,7 +53,7 @@ pub(super) fn remove(node: &mut Stubs) -> RemoveNodeRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_is_replaced_by_a_new_one_of_its_site_with_everything_that_was_said() {
+async fn dead_node_is_replaced_by_new_node_without_data_loss() {
     let (env, dev) = formed(71).await;
     let mut near = Stubs::at(&env, &dev.nodes()[1]).await;
     let ann = near.opened("ann").await;
@@ -69,8 +71,8 @@ async fn a_dead_node_is_replaced_by_a_new_one_of_its_site_with_everything_that_w
     near.cluster
         .remove_node(request)
         .await
-        .expect("a repeat has its first answer");
-    // The new node carries the cluster with one other: what was said before it came is there.
+        .expect("a retry returns the original response");
+    // The new node forms a quorum with one other node and has the data from before it joined.
     dev.nodes()[1].kill().await;
     let mut other = Stubs::at(&env, &new).await;
     let read = GetTranscriptRequest {
@@ -85,12 +87,12 @@ async fn a_dead_node_is_replaced_by_a_new_one_of_its_site_with_everything_that_w
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_is_replaced_although_the_others_have_dropped_a_day_for_lack_of_room() {
+async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let (env, dev, _) = two_days(73).await;
     sleep(PRUNED).await;
     let archive = &archives(&dev)[1];
     let store = &archive.shared.of.store;
-    assert!(store.dropped_upto(1) > 0, "nobody has it any more");
+    assert!(store.dropped_upto(1) > 0, "the oldest day was pruned");
     dev.nodes()[0].kill().await;
     let new = joined(&env, &dev).await;
     let mut near = Stubs::at(&env, &dev.nodes()[1]).await;
@@ -98,18 +100,18 @@ async fn a_dead_node_is_replaced_although_the_others_have_dropped_a_day_for_lack
     near.cluster.remove_node(request).await.unwrap();
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "main") == wanted;
-    // The dead one is asked as well.
+    // The dead node is also queried, so wait for that to time out.
     sleep(WAIT).await;
     let after = status_until(&env, &dev.nodes()[1], votes).await;
-    let is_lost = |line: &&String| line.contains("damaged in the archive");
+    let is_lost = |line: &&String| line.contains("corrupt in every node's archive");
     let lost = after.problems.iter().find(is_lost);
-    assert_eq!(lost, None, "what was dropped is not told as lost");
+    assert_eq!(lost, None, "pruned conversations must not be reported as lost");
     new.kill().await;
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_stays_at_its_home_when_one_of_two_nodes_there_is_lost() {
+async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
     let (env, dev) = formed(75).await;
     let near = joined(&env, &dev).await;
     let far = joined_at(&env, &dev, (1, "fra-n2")).await;
@@ -136,7 +138,7 @@ async fn a_cell_stays_at_its_home_when_one_of_two_nodes_there_is_lost() {
     }
 }
 
-/// How many nodes and how many sites the only cell can lose yet.
+/// Returns how many more node failures and site failures the only cell can tolerate.
 fn survived(status: &GetStatusResponse) -> (u32, u32) {
     let mut groups = status.groups.iter();
     let main = groups.find(|group| group.group == "main");
@@ -144,10 +146,10 @@ fn survived(status: &GetStatusResponse) -> (u32, u32) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cell_outlives_a_dead_second_voter_and_later_the_other_site_that_has_two() {
+async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
     let (env, dev) = formed(77).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let near = joined(&env, &dev).await;
     let far = joined_at(&env, &dev, (1, "fra-n2")).await;
@@ -167,7 +169,7 @@ async fn a_cell_outlives_a_dead_second_voter_and_later_the_other_site_that_has_t
     }
 }
 
-/// Whether exactly these nodes vote in both groups.
+/// Returns true if exactly these nodes are the voters of both the control group and the cell.
 fn votes_in_both(status: &GetStatusResponse, nodes: [&str; 3]) -> bool {
     let wanted = BTreeSet::from(nodes.map(str::to_owned));
     ["control", "main"]
@@ -176,7 +178,7 @@ fn votes_in_both(status: &GetStatusResponse, nodes: [&str; 3]) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_is_down_for_ten_minutes_has_another_one_vote_in_its_place() {
+async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
     let env = memory::env(76);
     let options = DevOptions {
         floor: Some(late_site_test::floor()),
@@ -184,7 +186,7 @@ async fn a_site_that_is_down_for_ten_minutes_has_another_one_vote_in_its_place()
     };
     let dev = formed_with(&env, options).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let gru = late_site_test::joined(&env, &dev, "gru").await;
     let client = client_of(
@@ -200,13 +202,13 @@ async fn a_site_that_is_down_for_ten_minutes_has_another_one_vote_in_its_place()
     sleep(Duration::from_millis(GIVEN_UP_AFTER_MS) - margin).await;
     let before = status(&env, sha).await;
     let is_as_before = votes_in_both(&before, ["sha-n1", "fra-n1", "iad-n1"]);
-    assert!(is_as_before, "a site that is back has no replica to fetch");
+    assert!(is_as_before, "votes must not move early, so that a returning site keeps its replicas");
     sleep(margin).await;
     let is_replaced =
         |status: &GetStatusResponse| votes_in_both(status, ["sha-n1", "fra-n1", "gru-n1"]);
     status_until(&env, sha, is_replaced).await;
 
-    // So another site can be lost, and nothing that was said before.
+    // The cluster now tolerates another site failure without losing data.
     fra.kill().await;
     assert_eq!(texts(&client, &id).await, ["hello"]);
     opened_as(&client, "bob").await;
@@ -215,7 +217,7 @@ async fn a_site_that_is_down_for_ten_minutes_has_another_one_vote_in_its_place()
     }
 }
 
-/// Longer than a site must be well before it leads its cells again.
+/// Longer than the time that a site must be healthy before leadership fails back to it.
 const HOMEWARD: Duration = Duration::from_secs(120);
 
 fn leads(status: &GetStatusResponse, group: &str, node: &str) -> bool {
@@ -224,10 +226,10 @@ fn leads(status: &GetStatusResponse, group: &str, node: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_site_has_its_votes_and_its_cell_back_with_a_new_node_and_one_call() {
+async fn replace_site_restores_votes_and_leadership_on_new_node() {
     let (env, dev) = formed(78).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     sha.kill().await;
     let is_down = |status: &GetStatusResponse| state(status, "sha") == SiteState::Down;
@@ -242,24 +244,24 @@ async fn a_dead_site_has_its_votes_and_its_cell_back_with_a_new_node_and_one_cal
     let replaced = near.cluster.replace_site(request.clone()).await.unwrap();
     assert_eq!(replaced.into_inner().nodes, ["sha-n1"]);
     status_until(&env, fra, is_replaced).await;
-    // Nobody has to open the site.
+    // The site does not have to be resumed manually.
     sleep(HOMEWARD).await;
     status_until(&env, fra, |status| leads(status, "main", "sha-n2")).await;
     near.cluster
         .replace_site(request)
         .await
-        .expect("a repeat changes nothing");
+        .expect("a retry has no further effect");
     for node in [&new, fra, iad] {
         node.kill().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_site_leads_for_good_the_cell_of_a_dead_one_with_all_that_was_said_in_it() {
+async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     let env = memory::env(79);
     let dev = late_site_test::ready_for_a_fourth(&env).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let gru = late_site_test::joined(&env, &dev, "gru").await;
     let all_run = async {
@@ -295,14 +297,14 @@ async fn another_site_leads_for_good_the_cell_of_a_dead_one_with_all_that_was_sa
     assert_eq!(texts(&client, &id).await, ["hello"]);
     let cell = |id: &str| id.split_once('-').map(|(cell, _)| cell.to_owned());
     let next = opened_as(&client, "bob").await;
-    assert_eq!(cell(&next), cell(&id), "its customers begin where they did");
+    assert_eq!(cell(&next), cell(&id), "the dead site's customers still use the same cell");
     for node in [sha, fra, &gru] {
         node.kill().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_leads_can_be_taken_out_while_it_runs() {
+async fn running_leader_can_be_removed() {
     let (env, dev) = formed(72).await;
     let new = joined(&env, &dev).await;
     let mut near = Stubs::at(&env, &dev.nodes()[0]).await;
@@ -317,7 +319,7 @@ async fn a_node_that_leads_can_be_taken_out_while_it_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_left_a_cell_drops_what_it_has_of_it_once_the_members_have_everything() {
+async fn former_member_deletes_its_archive_once_members_have_everything() {
     let env = memory::env(74);
     let options = DevOptions {
         floor: Some(late_site_test::floor()),
@@ -341,7 +343,7 @@ async fn a_node_that_has_left_a_cell_drops_what_it_has_of_it_once_the_members_ha
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_left_a_cell_keeps_what_most_members_have_dropped_for_lack_of_room() {
+async fn former_member_keeps_records_that_most_members_pruned_for_space() {
     let (env, dev, [old, new]) = two_days_with(75, |config| match &*config.site.name {
         "fra" => archive_options(config),
         _ => without_room(config),
@@ -349,18 +351,18 @@ async fn a_node_that_has_left_a_cell_keeps_what_most_members_have_dropped_for_la
     .await;
     sleep(PRUNED).await;
     let archives = archives(&dev);
-    assert!(record(&archives[0], old).await.is_none(), "it is dropped");
+    assert!(record(&archives[0], old).await.is_none(), "the old record was pruned");
     let late = late_site_test::joined(&env, &dev, "gru").await;
     without_frankfurt(&env, &dev).await;
     sleep(PRUNED).await;
     let left = &archives[1];
-    assert!(record(left, old).await.is_some(), "one member has it");
-    assert!(record(left, new).await.is_none(), "all members have it");
+    assert!(record(left, old).await.is_some(), "only one member has the old record");
+    assert!(record(left, new).await.is_none(), "all members have the new record");
     late.kill().await;
     dev.shutdown().await;
 }
 
-/// The only cell votes at a fourth site in the place of Frankfurt.
+/// Moves the only cell's vote from Frankfurt to a fourth site.
 async fn without_frankfurt(env: &Env, dev: &Dev) {
     let mut near = Stubs::at(env, &dev.nodes()[0]).await;
     let votes = CellVotes {

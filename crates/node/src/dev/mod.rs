@@ -1,6 +1,7 @@
-//! Three sites in one process: to look at, to try out, to test against.
-//! Promise: the nodes are those of production, over the same `run`; everything binds loopback.
-//! Not here: what is printed (`cli`), sample dialogues (`cli`).
+//! A three-site cluster in one process, for demos, development and tests.
+//!
+//! The nodes are the same as in production and start through the same code path. All listeners bind
+//! to loopback. Console output and sample dialogues are in `cli`.
 
 mod wan;
 
@@ -78,44 +79,45 @@ use crate::start::{Node, archive_options, run_with};
 
 pub use wan::{Links, one_way};
 
-/// The sites, in the order of their nodes' ids and ports.
+/// The name and region of each site, in the order of node IDs and ports.
 pub const SITES: [(&str, &str); 3] = [
     ("sha", "cn-east"),
     ("fra", "eu-central"),
     ("iad", "us-east"),
 ];
-/// Between the ports of two nodes.
+/// Difference between the ports of consecutive nodes.
 const PORT_STEP: u16 = 10;
-/// MiB of a log segment in memory.
+/// Log segment size in MiB when state is kept in memory.
 const MEMORY_SEGMENT_MIB: u32 = 1;
-/// MiB of a log segment on disk: three nodes share one.
+/// Log segment size in MiB on disk. It is small because three nodes share the disk.
 const DISK_SEGMENT_MIB: u32 = 16;
-/// A drain of a cluster that goes away as a whole need not wait for clients.
+/// The drain deadline. It is short because clients have no other node to move to when the whole
+/// cluster stops.
 const DRAIN_MS: u64 = 2_000;
 
-/// How three sites are started.
+/// Options for the in-process cluster.
 #[derive(Debug, Clone)]
 pub struct DevOptions {
-    /// The API port of the first node; the others follow in steps of ten, peers one above, metrics two. 0
-    /// lets the system choose all of them.
+    /// The API port of the first node. Each further node adds 10, and a node's peer and metrics
+    /// ports are its API port plus 1 and 2. With 0, the operating system chooses all ports.
     pub port: u16,
-    /// Where state is kept; `None` keeps it in memory.
+    /// The data directory, or `None` to keep all state in memory.
     pub data: Option<PathBuf>,
-    /// Adds the round trips of real distances between the sites.
+    /// Whether to simulate realistic round-trip times between the sites.
     pub wan: bool,
-    /// The timing of all groups; `None` is what fits the distances.
+    /// The timing profile of all Raft groups, or `None` to choose one based on `wan`.
     pub profile: Option<Profile>,
-    /// The floor plan as TOML; `None` is the sample plan.
+    /// The routing configuration as TOML, or `None` for the sample configuration.
     pub floor: Option<String>,
-    /// All sites share one cell; else each has its own.
+    /// Whether all sites share one cell. Otherwise, each site has its own.
     pub one_cell: bool,
-    /// Origins of the pages that may call.
+    /// The browser origins that CORS allows.
     pub origins: Vec<String>,
-    /// Traces of all nodes.
+    /// Tracing settings for all nodes.
     pub telemetry: TelemetryConfig,
-    /// Who says where new conversations go.
+    /// Settings for the external hook that routes new conversations.
     pub intake: IntakeConfig,
-    /// What the process can do for operators; the nodes share its log.
+    /// Process-level facilities for operators, such as the log, which all nodes share.
     pub process: Process,
 }
 
@@ -137,7 +139,7 @@ impl Default for DevOptions {
 }
 
 impl DevOptions {
-    /// The profile that was asked for, or that fits the distances: `global` with `wan`, else `lan`.
+    /// Returns the configured timing profile. The default is `global` with `wan` and `lan` without.
     #[must_use]
     pub fn profile(&self) -> Profile {
         let fitting = || {
@@ -151,20 +153,20 @@ impl DevOptions {
     }
 }
 
-/// Three running nodes.
+/// A running three-node in-process cluster.
 #[derive(Clone)]
 pub struct Dev {
     nodes: Vec<Node>,
 }
 
 impl Dev {
-    /// The nodes, in the order of [`SITES`].
+    /// Returns the nodes, in the order of [`SITES`].
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The API addresses, in the order of [`SITES`].
+    /// Returns the API addresses, in the order of [`SITES`].
     #[must_use]
     pub fn api_addresses(&self) -> Vec<String> {
         self.nodes
@@ -173,41 +175,45 @@ impl Dev {
             .collect()
     }
 
-    /// Resolves when every node takes clients' calls.
+    /// Waits until every node is ready to serve clients.
     pub async fn ready(&self) {
         let wait = |node: &Node| {
             let mut ready = node.ready();
-            // A node that has failed never becomes ready; `failure` tells.
+            // A failed node never becomes ready. That is reported by `failure`.
             async move { drop(ready.wait_for(|ready| *ready).await) }
         };
         join_all(self.nodes.iter().map(wait)).await;
     }
 
-    /// Resolves when, beside that, every node knows all cells to run. A node takes calls from the first cell on, and until then lacks
-    /// the agents of the others.
+    /// Waits until every node is ready and knows that all cells are running.
+    ///
+    /// A node is ready as soon as the first cell runs, but it cannot list the agents of the other
+    /// cells until they run too.
     pub async fn whole(&self) {
         self.ready().await;
         for node in &self.nodes {
             let all_run = |parts: &ControlParts| parts.cells.values().all(|cell| cell.running);
-            // Of a node that has failed `failure` tells.
+            // A node failure is reported by `failure`.
             drop(node.control().wait_for(all_run).await);
         }
     }
 
-    /// Resolves when one of the nodes can be of no more use, and says why.
+    /// Waits until any node fails permanently and returns its error.
     pub async fn failure(&self) -> Arc<NodeError> {
         let failures = self.nodes.iter().map(|node| Box::pin(node.failure()));
         select_all(failures).await.0
     }
 
-    /// All nodes go away together.
+    /// Shuts down all nodes concurrently.
     pub async fn shutdown(&self) {
         join_all(self.nodes.iter().map(Node::shutdown)).await;
     }
 }
 
-/// Starts three sites that form one cluster. `env` gives lanes, clock, network and disk; each
-/// node gets a generator of its own and, without `data`, a memory disk of its own.
+/// Starts three sites that form one cluster.
+///
+/// `env` provides the executors, clock, network and disk. Each node gets its own random number
+/// generator and, unless `options.data` is set, its own in-memory disk.
 ///
 /// # Errors
 /// See [`NodeError`].
@@ -215,7 +221,7 @@ pub async fn dev(env: Env, options: DevOptions) -> Result<Dev, NodeError> {
     dev_with(env, options, archive_options).await
 }
 
-/// The same with the archives' bounds that `archive` makes of a node's configuration.
+/// Like `dev`, but derives each node's archive limits from its configuration with `archive`.
 pub(crate) async fn dev_with(
     env: Env,
     options: DevOptions,
@@ -236,7 +242,7 @@ pub(crate) async fn dev_with(
         .instrument(envs[0].edge.place().clone())
         .await
     {
-        // A data directory from an earlier run goes on.
+        // Reuse the data directory from an earlier run.
         Ok(_) | Err(NodeError::AlreadyInitialised { .. }) => {}
         Err(error) => return Err(error),
     }
@@ -263,7 +269,7 @@ pub(crate) async fn dev_with(
     }
 }
 
-/// Starts a node; what it logs meanwhile says which one it is.
+/// Starts a node within a tracing span that identifies it in the log.
 async fn start(
     config: Config,
     env: Env,
@@ -308,7 +314,8 @@ fn config(options: &DevOptions, at: usize) -> Config {
         MEMORY_SEGMENT_MIB
     };
     if options.data.is_none() {
-        // What is kept in memory is gone with the process: nobody will ever read it.
+        // Disable the journal, because in-memory data is lost when the process exits and would
+        // never be read.
         config.storage.journal_days = 0;
     }
     config.drain.deadline_ms = DRAIN_MS;
@@ -320,7 +327,7 @@ fn config(options: &DevOptions, at: usize) -> Config {
     config.listen.peer.set_port(port(1));
     let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, port(2)));
     config.listen.admin = admin.to_string();
-    config.listen.origins = options.origins.clone();
+    config.cors.allowed_origins = options.origins.clone();
     config.telemetry = options.telemetry.clone();
     config.intake = options.intake.clone();
     config

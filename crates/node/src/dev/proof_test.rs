@@ -1,4 +1,4 @@
-//! Claims about a cell whose replicas differ, over three nodes in one process.
+//! Tests of checkpoints that detect divergent replicas, on a three-node in-process cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::dev_test::status_until;
 use super::talk_test::{WAIT, by_role, client_of, formed, opened, texts};
 use crate::cells::LocalCell;
 
-/// A checkpoint is due each minute in which something was asked.
+/// Timeout for a checkpoint, which is due after every minute with activity.
 const CHECKED: Duration = Duration::from_secs(180);
 
-/// The only cell, as the node at a place has it.
+/// Returns the only cell of the node with index `at`.
 pub(crate) fn cell(dev: &Dev, at: usize) -> Arc<LocalCell> {
     dev.nodes()[at].cells().all().remove(0)
 }
@@ -27,11 +27,12 @@ pub(crate) async fn said(client: &Client, id: &str, text: &str) {
     let conversation = client.customer().attach(id, 0);
     timeout(WAIT, conversation.send(text))
         .await
-        .expect("it is answered")
+        .expect("the message is acknowledged")
         .unwrap();
 }
 
-/// Waits until the machine's chain goes on in every replica: the version that brings it is in force.
+/// Waits until every replica maintains the state machine hash chain, which requires the machine
+/// version that introduces it.
 pub(crate) async fn chained(dev: &Dev) {
     let goes_on = |at: usize| {
         let view = cell(dev, at).view.clone();
@@ -42,17 +43,18 @@ pub(crate) async fn chained(dev: &Dev) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, waiting).await.expect("the version is raised");
+    timeout(WAIT, waiting).await.expect("the machine version is raised");
 }
 
 pub(crate) async fn halted(dev: &Dev, at: usize) -> Arc<Halt> {
     let mut halted = cell(dev, at).group.halted();
     let waited = timeout(CHECKED, halted.wait_for(Option::is_some)).await;
-    let found = waited.expect("it differs and stops").unwrap();
+    let found = waited.expect("the replica halts").unwrap();
     found.clone().unwrap()
 }
 
-/// A cluster with one conversation: where its leader is, and clients of the other two nodes.
+/// Starts a cluster with one conversation. Returns the cluster, the leader's index, a client of the
+/// two followers, and the conversation ID.
 async fn talking(env: &Env) -> (Dev, usize, Client, String) {
     let dev = formed(env, false).await;
     chained(&dev).await;
@@ -64,13 +66,13 @@ async fn talking(env: &Env) -> (Dev, usize, Client, String) {
 
 fn says_what_to_do(halt: &Halt) {
     assert_eq!(halt.cure, Cure::Replace);
-    for part in ["at log index ", "the machine chain h", "antiphon join"] {
+    for part in ["at log index ", "the state machine hash", "antiphon join"] {
         assert!(halt.reason.contains(part), "{}", halt.reason);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_differs_halts_and_the_others_serve_on() {
+async fn divergent_follower_halts_and_others_keep_serving() {
     let env = memory::env(21);
     let (dev, leader, client, id) = talking(&env).await;
     let odd = (leader + 1) % 3;
@@ -87,15 +89,15 @@ async fn a_follower_that_differs_halts_and_the_others_serve_on() {
     let main = &status.groups[1];
     assert!(main.checkpoint > 0, "{main:?}");
     let member = main.members.iter().find(|member| member.node == name);
-    let told = member.unwrap().halted.clone().expect("it is shown");
-    assert!(!told.skippable && told.reason.contains("machine chain h"));
+    let told = member.unwrap().halted.clone().expect("the status shows the halt");
+    assert!(!told.skippable && told.reason.contains("state machine hash"));
     let start = format!("node {name}: the replica of main is halted");
     assert!(status.problems.iter().any(|said| said.starts_with(&start)));
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_differs_halts_and_hands_over() {
+async fn divergent_leader_halts_and_transfers_leadership() {
     let env = memory::env(22);
     let (dev, leader, client, id) = talking(&env).await;
     cell(&dev, leader).view.spoil(1);
@@ -105,21 +107,21 @@ async fn a_leader_that_differs_halts_and_hands_over() {
     let mut leadership = other.group.leadership();
     let us = dev.nodes()[leader].identity().node_id;
     let moved = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != us));
-    timeout(WAIT, moved).await.expect("it hands over").unwrap();
+    timeout(WAIT, moved).await.expect("leadership moves to another node").unwrap();
     said(&client, &id, "two").await;
     assert_eq!(texts(&client, &id).await, ["hello", "one", "two"]);
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_nothing_is_logged_and_an_alarm_is_raised() {
+async fn checkpoint_without_majority_is_not_logged_and_raises_alarm() {
     let env = memory::env(23);
     let (dev, leader, client, id) = talking(&env).await;
     cell(&dev, leader).view.spoil(1);
     cell(&dev, (leader + 1) % 3).view.spoil(2);
     said(&client, &id, "one").await;
     let alarmed = status_until_alarm(&env, &dev, leader);
-    let alarm = timeout(CHECKED, alarmed).await.expect("an alarm");
+    let alarm = timeout(CHECKED, alarmed).await.expect("an alarm is raised");
     assert!(
         alarm.contains("no majority of the voters agrees"),
         "{alarm}"

@@ -1,8 +1,10 @@
-//! Every reason of a refusal, provoked through the public API of nodes in process: one table, whose rows are
-//! played.
-//! Promise: a reason without a row, a row whose scene does not hear it, and a reason that a scene hears without
-//! a row for it fail the test; code, reason and retry hint are those that clients were promised.
-//! Not here: what a refusal carries beside them (`api::errors`), the machines' own tests.
+//! Triggers every error reason through the public API of an in-process cluster, driven by one
+//! table.
+//!
+//! The tests fail if a reason has no row, if a scenario does not trigger one of its rows, or if it
+//! triggers a reason that the table does not assign to it. They also check the gRPC code and retry
+//! hint of each reason. Other error details are tested in `api::errors` and in the state machines'
+//! own tests.
 
 mod agents_test;
 mod archives_test;
@@ -25,10 +27,10 @@ use tonic_types::StatusExt;
 use super::talk_test::{formed_with, patient};
 use super::{Dev, DevOptions};
 
-/// A small floor on which every refusal of the desk can be had.
+/// A small routing configuration that can trigger every refusal of the agent API.
 const FLOOR: &str = include_str!("reasons_test/floor.toml");
 
-/// Three nodes on that floor.
+/// Starts three nodes with `ROUTING_CONFIG`.
 pub(super) async fn formed(seed: u64) -> (Env, Dev) {
     let env = memory::env(seed);
     let options = DevOptions {
@@ -39,32 +41,33 @@ pub(super) async fn formed(seed: u64) -> (Env, Dev) {
     (env, dev)
 }
 
-/// Whether asking again after a while, with the same request id, helps.
+/// Whether it helps to retry later with the same request ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hint {
-    /// It does; the refusal says after how long.
+    /// A retry can succeed, and the refusal specifies the delay.
     Waits,
-    /// It does not, or nobody knows when.
+    /// A retry does not help, or the delay is unknown.
     Final,
 }
 
-/// What provokes a reason.
+/// How a reason is triggered.
 #[derive(Debug, Clone, Copy)]
 enum By {
-    /// A scene of this module.
+    /// By a scenario in this module.
     Played(Scene),
-    /// A test against real processes: where it stands, its text, its name. Its text names the reason.
+    /// By a black-box test, given as its file path, source text and function name. The source must
+    /// mention the reason.
     Processes(&'static str, &'static str, &'static str),
-    /// Nothing that a client can send, for this cause.
+    /// By nothing that a client can send, with an explanation.
     Nothing(&'static str),
 }
 
 struct Row(R, Code, Hint, By);
 
-/// Declares the scenes, each with the test that plays it, so that none is left out.
+/// Declares the scenarios together with their test functions, so that none is left out.
 macro_rules! scenes {
     ($($scene:ident, $test:ident, $play:path;)+) => {
-        /// One cluster and what is done wrong there.
+        /// A group of related refusals that are triggered on one cluster.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         enum Scene {
             $($scene,)+
@@ -80,28 +83,28 @@ macro_rules! scenes {
 }
 
 scenes! {
-    Customers, what_customers_may_not, customers_test::play;
-    Agents, what_agents_may_not, agents_test::play;
-    Staff, what_supervisors_and_operators_may_not, staff_test::play;
-    Streams, what_streams_are_refused_and_ended_for, streams_test::play;
-    Forming, what_a_node_that_begins_or_joins_is_told, cluster_test::play;
-    Outage, what_a_node_without_the_others_says, outages_test::play;
-    Archives, what_archives_that_fail_cost, archives_test::play;
-    Planted, what_takes_a_long_life_or_a_defect, planted_test::play;
+    Customers, customer_refusals, customers_test::play;
+    Agents, agent_refusals, agents_test::play;
+    Staff, supervisor_and_operator_refusals, staff_test::play;
+    Streams, stream_refusals_and_end_reasons, streams_test::play;
+    Forming, bootstrap_and_join_refusals, cluster_test::play;
+    Outage, quorum_loss_refusals, outages_test::play;
+    Archives, archive_failure_refusals, archives_test::play;
+    Planted, injected_state_refusals, planted_test::play;
 }
 
 use By::{Nothing, Played, Processes};
 use Hint::{Final, Waits};
 
 const STREAMS: &str = include_str!("../../../../tests/streams.rs");
-const SLOW: &str = "a_client_that_never_reads_is_ended_and_others_are_served";
+const SLOW: &str = "slow_consumer_is_disconnected_and_others_are_served";
 
-/// The rows: reason, code, hint, and the scene that plays it or what else does.
+/// Declares the table. Each row has a reason, a gRPC code, a retry hint and a trigger.
 macro_rules! rows {
     (@by ($by:expr)) => { $by };
     (@by $scene:ident) => { Played(Scene::$scene) };
     ($($reason:ident, $code:ident, $hint:ident, $by:tt;)+) => {
-        /// One row for each reason, in the order of the schema.
+        /// One row per reason, in schema order.
         const ROWS: &[Row] = &[$(Row(R::$reason, Code::$code, $hint, rows!(@by $by))),+];
     };
 }
@@ -144,7 +147,7 @@ rows! {
     MessageMalformed, InvalidArgument, Final, Customers;
     PlanVersionStale, Aborted, Final, Staff;
     StreamProtocol, InvalidArgument, Final, Streams;
-    // To fill every queue on the way takes thousands of messages: real processes take them faster.
+    // Filling every buffer takes thousands of messages, which real processes handle faster.
     SlowConsumer, ResourceExhausted, Waits, (Processes("tests/streams.rs", STREAMS, SLOW));
     NodeDraining, Unavailable, Waits, Streams;
     ClusterForming, Unavailable, Waits, Forming;
@@ -158,35 +161,36 @@ rows! {
     ArchiveUnreachable, Unavailable, Waits, Archives;
     QueueNotPaused, FailedPrecondition, Final, Staff;
     NodeNotFound, NotFound, Final, Staff;
-    // Nobody knows when a node that is named comes back: `status` shows it, and a person asks again.
+    // It is unknown when the node will return. An operator checks `status` and retries manually.
     NodeUnreachable, Unavailable, Final, Staff;
     ConversationLost, DataLoss, Final, Archives;
     NoSuccessor, FailedPrecondition, Final, Staff;
     ClusterDegraded, FailedPrecondition, Final, Staff;
     LayoutVersionStale, Aborted, Final, Staff;
     StoredHere, Unknown, Waits, Outage;
-    // It names the time of the next opening, and no client asks again by itself until then.
+    // The refusal includes the next opening time, and clients do not retry automatically.
     QueueClosed, FailedPrecondition, Final, Staff;
 }
 
-const DEFECT: &str = "each place that gives it says what the types leave open and no code does: an answer of \
-    another kind than the call, a call to a group that does not serve it. `hostile_test` asks at random for it, \
-    and fails when it comes";
+const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \
+ wrong kind or a call to the wrong group; `hostile_test` sends random requests and fails if it \
+ occurs";
 
 fn row(reason: R) -> &'static Row {
     let found = ROWS.iter().find(|row| row.0 == reason);
     found.unwrap_or_else(|| panic!("{reason:?} has no row"))
 }
 
-/// What the refusals of one scene were for.
+/// The reasons that a scenario has triggered so far.
 #[derive(Default)]
 struct Heard(BTreeSet<R>);
 
 impl Heard {
-    /// A call was refused so; the values that its sentence names.
+    /// Asserts that a call was refused with `reason` and with that reason's code and retry hint.
+    /// Returns the error's metadata.
     fn call<T: Debug>(&mut self, reason: R, answer: Result<T, Status>) -> HashMap<String, String> {
         let status = match answer {
-            Ok(answer) => panic!("{reason:?} was to be heard, and the answer was {answer:?}"),
+            Ok(answer) => panic!("expected {reason:?}, got {answer:?}"),
             Err(status) => status,
         };
         let Row(_, code, hint, _) = row(reason);
@@ -204,7 +208,7 @@ impl Heard {
         info.metadata.clone()
     }
 
-    /// A stream was ended so.
+    /// Asserts that a stream ended with `reason` and with that reason's retry hint.
     fn ended(&mut self, reason: R, ended: &StreamEnded) {
         assert_eq!(ended.reason(), reason);
         let waits = ended.retry_after_ms > 0;
@@ -217,11 +221,11 @@ async fn plays(scene: Scene, playing: impl Future<Output = Heard>) {
     let heard = playing.await.0;
     let has = |row: &&Row| matches!(row.3, Played(by) if by == scene);
     let rows: BTreeSet<R> = ROWS.iter().filter(has).map(|row| row.0).collect();
-    assert_eq!(heard, rows, "what {scene:?} heard, and its rows");
+    assert_eq!(heard, rows, "the reasons that {scene:?} triggered must match its rows");
 }
 
 #[test]
-fn every_reason_of_the_schema_has_one_row_that_says_what_provokes_it() {
+fn every_error_reason_has_one_row_with_a_trigger() {
     let schema = include_str!("../../../../proto/antiphon/api/v1/common.proto");
     let values = schema
         .lines()

@@ -1,4 +1,4 @@
-//! Claims about a cluster that lost the majority of its sites for good.
+//! Tests of disaster recovery after a cluster has permanently lost the majority of its sites.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ pub(super) async fn started(
     serving(env, config).await
 }
 
-/// A node that takes clients' calls.
+/// Starts a node and waits until it is ready to serve clients.
 pub(super) async fn serving(env: &Env, config: Config) -> Result<Node, NodeError> {
     let env = Env {
         random: env.random.fork(),
@@ -45,11 +45,11 @@ pub(super) async fn serving(env: &Env, config: Config) -> Result<Node, NodeError
     let node = run(config, env).await?;
     let mut ready = node.ready();
     let waited = timeout(WAIT, ready.wait_for(|ready| *ready)).await;
-    assert!(waited.is_ok(), "it takes calls");
+    assert!(waited.is_ok(), "the node must become ready");
     Ok(node)
 }
 
-/// Whether every group has a vote at each site.
+/// Returns true if the cluster is healthy and every group has a voter at each site.
 fn is_whole(status: &GetStatusResponse) -> bool {
     let sites: BTreeSet<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let votes = |group: &pb::api::v1::GroupView| {
@@ -61,7 +61,7 @@ fn is_whole(status: &GetStatusResponse) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_node_goes_on_with_all_that_it_has_and_others_join_it_anew() {
+async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     let env = memory::env(97);
     let dev = formed_with(&env, options()).await;
     let customers = client_of(&env, &dev.api_addresses());
@@ -103,7 +103,7 @@ async fn one_node_goes_on_with_all_that_it_has_and_others_join_it_anew() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_lacks_every_cell_is_not_what_is_left_of_a_cluster() {
+async fn recovery_refuses_node_without_any_cell() {
     let env = memory::env(98);
     let dev = formed_with(&env, options()).await;
     let mut config = config(&options(), 0);
@@ -112,9 +112,10 @@ async fn a_node_that_lacks_every_cell_is_not_what_is_left_of_a_cluster() {
     config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
     let spare = run(config.clone(), env.clone()).await.unwrap();
     let mut ready = spare.ready();
-    // What is waited for is borrowed: held on, it would keep the node from saying that it goes.
+    // Drop the borrowed value right away. Holding it would block the node from updating its
+    // readiness at shutdown.
     let is_ready = timeout(WAIT, ready.wait_for(|ready| *ready)).await.is_ok();
-    assert!(is_ready, "it takes calls");
+    assert!(is_ready, "the node must become ready");
     spare.shutdown().await;
     dev.shutdown().await;
     let refused = recover(&config, &env).await.unwrap_err();
@@ -122,7 +123,7 @@ async fn a_node_that_lacks_every_cell_is_not_what_is_left_of_a_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_lacks_a_cell_goes_on_without_it_and_its_customers_begin_anew() {
+async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
     let env = memory::env(99);
     let four_sites = DevOptions {
         floor: Some(floor()),
@@ -133,28 +134,28 @@ async fn a_node_that_lacks_a_cell_goes_on_without_it_and_its_customers_begin_ane
     let before = open(&customers, "joao", "hello").await;
     let late = joined(&env, &dev, "gru").await;
     let gone = timeout(WAIT, begun_elsewhere(&customers, &before)).await;
-    let gone = gone.expect("the fourth site has a cell of its own");
+    let gone = gone.expect("the fourth site gets its own cell");
     late.shutdown().await;
     dev.shutdown().await;
 
-    // Frankfurt votes in three of the four cells.
+    // Frankfurt is a voter in three of the four cells.
     let config = config(&options(), 1);
     let seen = remains(&config, &env).await.unwrap();
-    assert_eq!(seen.lost, ["gru-c1"], "told before anything is done");
+    assert_eq!(seen.lost, ["gru-c1"], "lost cells are reported before recovery starts");
     assert_eq!(recover(&config, &env).await.unwrap().remains, seen);
     let node = started(&env, 1, "fra", &[]).await.unwrap();
     let client = client_of(&env, &[node.addresses().api.to_string()]);
     let refused = client.customer().transcript(&gone.conversation_id).await;
-    let refused = refused.expect_err("its cell is gone");
+    let refused = refused.expect_err("the conversation's cell was lost");
     assert_eq!(refused.reason, ErrorReason::ConversationLost);
     assert_eq!(texts(&client, &before.conversation_id).await, ["hello"]);
     let begun = open(&client, "maria", "hello").await;
     assert_eq!(
         cell_of(&begun),
         cell_of(&before),
-        "her region has another cell"
+        "the customer's region has moved to another cell"
     );
-    // Rosa, who belonged to the fourth site's cell, belongs to that one too.
+    // Rosa, whose home was the fourth site's cell, has moved to the same cell.
     taken(vec![rosa(&client)], &env, &before.conversation_id).await;
     node.kill().await;
 }

@@ -1,4 +1,4 @@
-//! Claims about nodes that find their data damaged when they start.
+//! Tests of nodes that find their data corrupt at startup.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ fn options() -> DevOptions {
     }
 }
 
-/// Three nodes on one disk, which can be damaged.
+/// Starts three nodes that share one in-memory disk, which tests can corrupt.
 async fn formed(seed: u64) -> (Env, MemoryDisk, Dev) {
     let disk = MemoryDisk::default();
     let env = Env {
@@ -39,7 +39,7 @@ async fn formed(seed: u64) -> (Env, MemoryDisk, Dev) {
     (env, disk, dev)
 }
 
-/// The second node as its file names it.
+/// Returns the configuration of the second node, with its original name.
 fn second(replace_damaged: bool) -> Config {
     let mut config = config(&options(), 1);
     config.node.name = "fra-n1".to_owned();
@@ -47,7 +47,7 @@ fn second(replace_damaged: bool) -> Config {
     config
 }
 
-/// Changes bytes in the middle of what is written to the fullest file of a folder.
+/// Overwrites bytes in the middle of the file in `folder` that has the most written data.
 fn damage(disk: &MemoryDisk, folder: &str) {
     let written = |path: &PathBuf| {
         let content = disk.content(path).unwrap_or_default();
@@ -55,16 +55,16 @@ fn damage(disk: &MemoryDisk, folder: &str) {
     };
     let paths = disk.paths().into_iter();
     let paths = paths.filter(|path| path.starts_with(folder));
-    let path = paths.max_by_key(written).expect("something is there");
-    // Longer than what carries nothing between two records.
+    let path = paths.max_by_key(written).expect("the directory contains a file");
+    // Overwrite more bytes than the padding between two records can hold.
     disk.damage(&path, written(&path) as u64 / 2, &[0x55; 64]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_log_is_damaged_comes_back_as_another_one_that_has_its_votes() {
+async fn node_with_corrupt_log_rejoins_under_new_id_and_regains_its_votes() {
     let (env, disk, dev) = formed(78).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let id = opened(&client_of(&env, &dev.api_addresses())).await;
     fra.kill().await;
@@ -74,7 +74,7 @@ async fn a_node_whose_log_is_damaged_comes_back_as_another_one_that_has_its_vote
 
     let back = serving(&env, second(true)).await.unwrap();
     let (was, is) = (fra.identity().node_id, back.identity());
-    assert!(is.node_id > 3, "no id is used again");
+    assert!(is.node_id > 3, "node IDs must not be reused");
     assert_eq!(is.node_name, format!("fra-n1-r{was}"));
     let wanted = BTreeSet::from(["sha-n1", is.node_name.as_str(), "iad-n1"].map(str::to_owned));
     let is_replaced = |status: &GetStatusResponse| {
@@ -84,9 +84,10 @@ async fn a_node_whose_log_is_damaged_comes_back_as_another_one_that_has_its_vote
     status_until(&env, sha, is_replaced).await;
     let aside = format!("/cluster/fra/damaged-{was}/log");
     let is_kept = disk.paths().iter().any(|path| path.starts_with(&aside));
-    assert!(is_kept, "what was damaged is not thrown away");
+    assert!(is_kept, "the corrupt data must be preserved");
 
-    // With one other node it has everything, and it is the same one from then on.
+    // The replacement has all data, forms a quorum with one other node, and keeps its identity
+    // across restarts.
     sha.kill().await;
     back.kill().await;
     let again = serving(&env, second(false)).await.unwrap();
@@ -99,7 +100,7 @@ async fn a_node_whose_log_is_damaged_comes_back_as_another_one_that_has_its_vote
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_snapshot_replaces_a_node_and_the_next_damage_is_left_to_an_operator() {
+async fn corrupt_snapshot_replaces_node_once_and_repeat_corruption_needs_operator() {
     let (env, disk, dev) = formed(79).await;
     let fra = &dev.nodes()[1];
     sleep(Duration::from_secs(1)).await;
@@ -126,7 +127,7 @@ async fn a_damaged_snapshot_replaces_a_node_and_the_next_damage_is_left_to_an_op
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_votes_with_what_is_kept_of_a_damaged_node_before_its_log_is_there() {
+async fn preserved_corrupt_directory_cannot_start_without_its_log() {
     let (env, disk, dev) = formed(80).await;
     let was = dev.nodes()[1].identity().node_id;
     for node in dev.nodes() {
@@ -143,13 +144,14 @@ async fn nobody_votes_with_what_is_kept_of_a_damaged_node_before_its_log_is_ther
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_was_to_come_in_place_of_a_node_that_is_whole_again_is_taken_out() {
+async fn unused_replacement_is_removed_when_original_node_returns() {
     let (env, _, dev) = formed(81).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     fra.kill().await;
-    // It asked to be another one, as after damage, and never heard the answer.
+    // Simulate a node that requested a new identity after corruption but never received the
+    // response.
     let was = fra.identity().node_id;
     let aside = Path::new("/cluster/fra").join(format!("damaged-{was}"));
     env.disk.create_dir_all(&aside).await.unwrap();

@@ -1,4 +1,4 @@
-//! Claims about how sites are declared to be.
+//! Tests of site state detection: up, degraded, down and isolated.
 
 use futures::future::join_all;
 use pb::api::v1::{GetStatusResponse, SiteState};
@@ -16,10 +16,10 @@ pub(super) fn state(status: &GetStatusResponse, site: &str) -> SiteState {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_site_is_declared_down_and_one_without_a_majority_says_that_it_is_isolated() {
+async fn failed_site_is_down_and_site_without_quorum_is_isolated() {
     let (env, dev) = formed(81).await;
     let [sha, fra, iad] = dev.nodes() else {
-        panic!("there are three nodes");
+        panic!("expected three nodes");
     };
     let well = |status: &GetStatusResponse| {
         ["sha", "fra", "iad"].map(|site| state(status, site)) == [SiteState::Up; 3]
@@ -41,7 +41,7 @@ async fn a_lost_site_is_declared_down_and_one_without_a_majority_says_that_it_is
 }
 
 #[tokio::test(start_paused = true)]
-async fn far_sites_serve_a_lease_and_some_round_trips_after_the_leader_is_lost() {
+async fn wan_failover_takes_one_lease_plus_a_few_round_trips() {
     let env = memory::env(83);
     let dev = formed_with(&env, true).await;
     let (addresses, leader) = by_role(&dev).await;
@@ -58,7 +58,7 @@ async fn far_sites_serve_a_lease_and_some_round_trips_after_the_leader_is_lost()
     let lost = Instant::now();
     conversation.send("still there?").await.unwrap();
     let waited = lost.elapsed();
-    // 1.75 s until the next in line stands, and eight times there and back over 220 ms.
+    // 1.75 s until the next candidate starts an election, plus eight round trips of 220 ms.
     assert!(waited < Duration::from_millis(3_600), "{waited:?}");
     for at in (0..3).filter(|at| *at != leader) {
         dev.nodes()[at].kill().await;
@@ -66,7 +66,7 @@ async fn far_sites_serve_a_lease_and_some_round_trips_after_the_leader_is_lost()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_of_which_a_node_is_back_for_half_a_minute_is_degraded_and_no_longer_down() {
+async fn site_is_degraded_instead_of_down_after_one_node_is_up_for_30_seconds() {
     let (env, dev) = formed(82).await;
     let near = &dev.nodes()[1];
     dev.nodes()[0].kill().await;

@@ -1,5 +1,5 @@
-//! Claims about an entry that stops every replica, and about one that only harms its conversation,
-//! over three nodes in one process.
+//! Tests of poison entries on a three-node in-process cluster: skipping an entry that halts every
+//! replica, and quarantining a single conversation.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::proof_test::{cell, chained, halted, said};
 use super::talk_test::{WAIT, by_role, client_of, desks, formed, opened, opened_as, texts};
 use crate::doors::link;
 
-/// A message with this text breaks `evolve`, and one with the other `decide`.
+/// A message with this text panics in `evolve`. The next constant panics in `decide`.
 const POISON: &str = "\u{2620} evolve";
 const UNWELL: &str = "\u{2620} decide";
 
@@ -38,7 +38,8 @@ async fn skip(env: &Env, dev: &Dev, at: usize, index: u64) -> Result<SkipEntryRe
         .map_err(|refused| refused.message().to_owned())
 }
 
-/// The message that stops every replica. Its client asks again with the same id.
+/// Returns the message that halts every replica. It has a fixed request ID, so sending it again is
+/// a retry.
 fn poison(id: &str) -> SendRequest {
     SendRequest {
         conversation_id: id.to_owned(),
@@ -48,14 +49,15 @@ fn poison(id: &str) -> SendRequest {
     }
 }
 
-/// Sends it, and gives up waiting for the answer; the index.
+/// Sends the poison message, waits until every replica has halted, and returns the index of its
+/// entry.
 async fn poisoned(dev: &Dev, client: &Client, id: &str) -> u64 {
     domain::cell::arm_defects();
     let customer = client.customer();
     let sending = timeout(Duration::from_millis(500), customer.send(poison(id)));
     assert!(
         !matches!(sending.await, Ok(Ok(_))),
-        "nobody can have applied it"
+        "no replica can have applied the entry"
     );
     let first = halted(dev, 0).await.index;
     for at in 1..3 {
@@ -65,16 +67,16 @@ async fn poisoned(dev: &Dev, client: &Client, id: &str) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_that_stops_every_replica_is_skipped_and_all_of_them_serve_again() {
+async fn skipping_poison_entry_resumes_all_replicas() {
     let env = memory::env(31);
     let dev = formed(&env, false).await;
     chained(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
     let id = opened(&client).await;
     said(&client, &id, "before").await;
-    let healthy = skip(&env, &dev, 0, 3).await.expect_err("nothing is wrong");
+    let healthy = skip(&env, &dev, 0, 3).await.expect_err("no replica is halted");
     assert!(
-        healthy.contains("nothing is to be passed over"),
+        healthy.contains("cannot be skipped"),
         "{healthy}"
     );
     let index = poisoned(&dev, &client, &id).await;
@@ -91,12 +93,12 @@ async fn an_entry_that_stops_every_replica_is_skipped_and_all_of_them_serve_agai
     for at in 0..3 {
         assert!(
             !cell(&dev, at).group.leadership().borrow().is_self,
-            "nobody serves"
+            "no replica may serve as leader"
         );
     }
     let other = skip(&env, &dev, 1, index - 1)
         .await
-        .expect_err("not that one");
+        .expect_err("the index is wrong");
     assert!(other.contains("not at"), "{other}");
     let skipped = skip(&env, &dev, 1, index).await.unwrap();
     assert!(skipped.logged > index);
@@ -105,13 +107,13 @@ async fn an_entry_that_stops_every_replica_is_skipped_and_all_of_them_serve_agai
         (3, 0),
         "{skipped:?}"
     );
-    // Whoever has lost the answer asks again, here at another node, and is answered as the first time.
+    // A retry, here on another node, returns the original response.
     let repeated = skip(&env, &dev, 2, index).await.unwrap();
     assert_eq!(repeated.logged, skipped.logged);
     assert_eq!((repeated.going_on.len(), repeated.behind.len()), (3, 0));
     said(&client, &id, "after").await;
     let again = client.customer().send(poison(&id)).await;
-    let again = again.expect_err("the same command is not proposed again");
+    let again = again.expect_err("a skipped command must not be proposed again");
     assert_eq!(again.reason_name(), "MACHINE_DEFECT", "{again:?}");
     for at in 0..3 {
         let one = client_of(&env, &dev.api_addresses()[at..=at]);
@@ -124,7 +126,7 @@ async fn an_entry_that_stops_every_replica_is_skipped_and_all_of_them_serve_agai
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_has_applied_an_entry_writes_no_word_that_it_is_passed_over() {
+async fn leader_refuses_to_skip_entry_that_it_has_applied() {
     let env = memory::env(33);
     let dev = formed(&env, false).await;
     chained(&dev).await;
@@ -138,10 +140,10 @@ async fn a_leader_that_has_applied_an_entry_writes_no_word_that_it_is_passed_ove
     let word = SkipWordRequest {
         index,
         by: "mia".to_owned(),
-        reason: "it has stopped two replicas, and the third has woken up".to_owned(),
+        reason: "the entry halted two replicas, and the third has restarted".to_owned(),
     };
     let written = crate::skip::write(&led, word, 0).await;
-    let refused = written.expect_err("its effect was acknowledged");
+    let refused = written.expect_err("the entry was already acknowledged");
     assert_eq!(refused.reason(), ErrorReason::WrongState, "{refused:?}");
     said(&client, &id, "still here").await;
     assert_eq!(
@@ -153,7 +155,7 @@ async fn a_leader_that_has_applied_an_entry_writes_no_word_that_it_is_passed_ove
     dev.shutdown().await;
 }
 
-/// A conversation that a defect has set aside.
+/// Opens a conversation and triggers a defect that quarantines it.
 async fn set_aside(client: &Client) -> String {
     domain::cell::arm_defects();
     let id = opened(client).await;
@@ -163,20 +165,20 @@ async fn set_aside(client: &Client) -> String {
         ..SendRequest::default()
     };
     let refused = client.customer().send(unwell).await;
-    let refused = refused.expect_err("it is set aside");
+    let refused = refused.expect_err("the conversation is quarantined");
     assert_eq!(refused.reason_name(), "MACHINE_DEFECT", "{refused:?}");
     assert!(refused.retry_after.is_some(), "{refused:?}");
     id
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_defect_in_a_decision_sets_one_conversation_aside_and_the_others_go_on() {
+async fn panic_in_decide_quarantines_only_that_conversation() {
     let env = memory::env(32);
     let dev = formed(&env, false).await;
     let (order, _) = by_role(&dev).await;
     let client = client_of(&env, &order[..2]);
     let id = set_aside(&client).await;
-    assert_eq!(texts(&client, &id).await, ["hello"], "reading works");
+    assert_eq!(texts(&client, &id).await, ["hello"], "the transcript is still readable");
     for at in 0..3 {
         assert_eq!(*cell(&dev, at).group.halted().borrow(), None);
     }
@@ -186,7 +188,7 @@ async fn a_defect_in_a_decision_sets_one_conversation_aside_and_the_others_go_on
     dev.shutdown().await;
 }
 
-/// Why a conversation waits, and its place in line from 1.
+/// Returns the reasons why a conversation is waiting, and its queue position, starting at 1.
 async fn explained(client: &Client, id: &str) -> (Vec<WaitCause>, u32) {
     let request = ExplainConversationRequest {
         conversation_id: id.to_owned(),
@@ -196,21 +198,21 @@ async fn explained(client: &Client, id: &str) -> (Vec<WaitCause>, u32) {
     (explained.causes, explained.conversation.unwrap().position)
 }
 
-/// The conversation that a desk is offered first.
+/// Returns the ID of the first conversation that is offered to the agent.
 async fn offered_first(mut desk: AgentDesk) -> String {
     let offered = async {
         loop {
-            let event = desk.next().await.expect("the desk stays");
+            let event = desk.next().await.expect("the session stays open");
             if let DeskEvent::Offer(offer) = event {
                 return offer.conversation.unwrap().conversation_id;
             }
         }
     };
-    timeout(WAIT, offered).await.expect("work is offered")
+    timeout(WAIT, offered).await.expect("a conversation is offered")
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_set_aside_says_so_and_goes_on_at_its_old_place_when_it_is_released() {
+async fn quarantined_conversation_regains_queue_position_when_unquarantined() {
     let env = memory::env(34);
     let dev = formed(&env, false).await;
     let (order, _) = by_role(&dev).await;
@@ -221,11 +223,11 @@ async fn what_was_set_aside_says_so_and_goes_on_at_its_old_place_when_it_is_rele
     assert_eq!(why[0].kind(), Kind::SetAside, "{why:?}");
     assert!(why[0].log_index > 0, "{why:?}");
     let (_, place) = explained(&client, &later).await;
-    assert_eq!(place, 1, "what is set aside keeps nobody waiting");
+    assert_eq!(place, 1, "a quarantined conversation must not block the queue");
     let release = ReleaseConversationRequest {
         conversation_id: id.clone(),
         staff: "mia".to_owned(),
-        reason: "the program was mended".to_owned(),
+        reason: "the bug was fixed".to_owned(),
         ..ReleaseConversationRequest::default()
     };
     let supervisor = client.supervisor();

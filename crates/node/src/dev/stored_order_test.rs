@@ -1,4 +1,5 @@
-//! Claims about the order of what a customer says before, while and after a site is cut off, where no client remembers it.
+//! Tests that a customer's messages stay in order before, during and after a site isolation, even
+//! if the client keeps no state.
 
 use client::api::{CloseRequest, PauseQueueRequest, ResumeQueueRequest};
 use pb::api::v1::{GetStatusResponse, SiteState};
@@ -15,7 +16,7 @@ use super::talk_test::{WAIT, client_of, is_formed, opened, texts};
 use super::{Dev, DevOptions, config, dev};
 use crate::start::run;
 
-/// Only the first site is left, and knows it.
+/// Kills all sites except the first and waits until it knows that it is isolated.
 async fn cut_off(env: &Env, dev: &Dev) -> Stubs {
     for at in [1, 2] {
         dev.nodes()[at].kill().await;
@@ -25,7 +26,7 @@ async fn cut_off(env: &Env, dev: &Dev) -> Stubs {
     Stubs::at(env, &dev.nodes()[0]).await
 }
 
-/// Joan, who has no conversation, writes one of these where it is stored.
+/// Sends the `nth` message as Joan, who has no conversation yet, and asserts that it is spooled.
 async fn is_stored(here: &mut Stubs, nth: usize) {
     let refused = here.customers.open(saying("joan", nth)).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
@@ -33,7 +34,7 @@ async fn is_stored(here: &mut Stubs, nth: usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_writes_when_a_queue_takes_customers_again_does_not_overtake_what_was_stored_before() {
+async fn message_to_resumed_queue_does_not_overtake_spooled_message() {
     let env = memory::env(110);
     let dev = formed(&env).await;
     let sha = &dev.nodes()[0];
@@ -53,9 +54,9 @@ async fn who_writes_when_a_queue_takes_customers_again_does_not_overtake_what_wa
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, is_refused).await.expect("the site asks");
+    timeout(WAIT, is_refused).await.expect("the site tries to deliver the message");
 
-    // The site would ask again after half a minute.
+    // The site would not retry by itself for another 30 seconds.
     let resume = ResumeQueueRequest {
         queue: "account-en".to_owned(),
         staff: "sam".to_owned(),
@@ -73,7 +74,7 @@ async fn who_writes_when_a_queue_takes_customers_again_does_not_overtake_what_wa
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_writes_to_a_full_queue_is_told_so_though_a_site_has_stored_what_came_before() {
+async fn full_queue_refuses_new_message_despite_earlier_spooled_message() {
     let env = memory::env(113);
     let floor = options().floor;
     let floor = floor.map(|floor| floor.replace("waiting_max = 2000", "waiting_max = 1"));
@@ -95,7 +96,7 @@ async fn who_writes_to_a_full_queue_is_told_so_though_a_site_has_stored_what_cam
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, is_told).await.expect("the site is back");
+    timeout(WAIT, is_told).await.expect("the site is no longer isolated");
 
     let close = CloseRequest {
         conversation_id: in_line,
@@ -111,7 +112,7 @@ async fn who_writes_to_a_full_queue_is_told_so_though_a_site_has_stored_what_cam
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_is_loaded_again_does_not_overtake_what_its_site_has_stored() {
+async fn reloaded_page_does_not_overtake_spooled_message() {
     let env = memory::env(111);
     let dev = formed(&env).await;
     let sha = &dev.nodes()[0];
@@ -124,14 +125,14 @@ async fn a_page_that_is_loaded_again_does_not_overtake_what_its_site_has_stored(
 
     let page = client_of(&env, here);
     let conversation = page.customer().attach(&id, 0);
-    // Taken at once or stored as well.
+    // This message is either accepted immediately or also spooled.
     conversation.send("I am back").await.ok();
     let all_through = async {
         while sha.inside().stored_messages() > 0 {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, all_through).await.expect("the site is back");
+    timeout(WAIT, all_through).await.expect("the spool is delivered");
     let said = ["hello", "is anybody there?", "I am back"];
     assert_eq!(texts(&page, &id).await, said);
     for node in others.iter().chain([sha]) {
@@ -140,7 +141,7 @@ async fn a_page_that_is_loaded_again_does_not_overtake_what_its_site_has_stored(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_away_is_given_what_came_before_with_the_next_message() {
+async fn returning_node_receives_earlier_spooled_messages_with_the_next_one() {
     let env = memory::env(112);
     let dev = formed(&env).await;
     let ports = DevOptions {
@@ -162,7 +163,7 @@ async fn a_node_that_was_away_is_given_what_came_before_with_the_next_message() 
             is_stored(&mut here, 1).await;
         }
     };
-    timeout(WAIT, has_a_copy).await.expect("they are connected");
+    timeout(WAIT, has_a_copy).await.expect("the nodes reconnect");
     assert_eq!(near.inside().stored_messages(), 2);
     for node in [&near, &dev.nodes()[0]] {
         node.kill().await;

@@ -1,6 +1,7 @@
-//! Stubs of the public API at one node in process, for clients that no library would be.
-//! Promise: nothing is asked again, nothing resumes, nothing is read unless the test reads it.
-//! Not here: clients as they should be (`client`, through `talk_test`).
+//! Raw gRPC stubs for one in-process node, for tests that need a misbehaving client.
+//!
+//! The stubs never retry or resume, and only read when the test does. Tests that use the real SDK
+//! are in `talk_test`.
 
 use std::sync::Arc;
 
@@ -26,12 +27,12 @@ use tonic::{Request, Status, Streaming};
 use super::talk_test::WAIT;
 use crate::start::Node;
 
-/// Windows of HTTP/2 as its standard sets them: little is on the way to who does not read.
+/// The default HTTP/2 window size, which limits the data in flight to a client that does not read.
 const WINDOW_BYTES: u32 = 65_535;
-/// Messages that wait for a stream of a test.
+/// Capacity of the outgoing message buffer of a test stream.
 const UPS_MAX: usize = 8;
 
-/// Every service of one node, over one connection.
+/// Clients for every service of one node, sharing one connection.
 pub(super) struct Stubs {
     pub(super) customers: ConversationServiceClient<Channel>,
     pub(super) agents: AgentServiceClient<Channel>,
@@ -56,18 +57,18 @@ impl Stubs {
         }
     }
 
-    /// A request id that nobody has used.
+    /// Returns a new, unique request ID.
     pub(super) fn id(&mut self) -> String {
         self.asked += 1;
         format!("{}-{}", self.name, self.asked)
     }
 
-    /// A conversation of the account `web`, in its usual line.
+    /// Opens a conversation on the `web` channel account, in its default queue.
     pub(super) async fn opened(&mut self, customer: &str) -> String {
         self.opened_in(customer, "").await
     }
 
-    /// The same in a line.
+    /// Opens a conversation on the `web` channel account, in the given queue.
     pub(super) async fn opened_in(&mut self, customer: &str, queue: &str) -> String {
         let request = OpenRequest {
             request_id: self.id(),
@@ -79,7 +80,7 @@ impl Stubs {
     }
 }
 
-/// What a customer asks for at first, without a request id.
+/// Returns an open request without a request ID.
 pub(super) fn opening(customer: &str) -> OpenRequest {
     OpenRequest {
         account: "web".to_owned(),
@@ -90,7 +91,7 @@ pub(super) fn opening(customer: &str) -> OpenRequest {
     }
 }
 
-/// A connection of a client.
+/// Opens a client connection to a node.
 pub(super) async fn connect(env: &Env, node: &Node) -> Channel {
     let (network, address) = (Arc::clone(&env.network), node.addresses().api.to_string());
     let dial = tower::service_fn(move |_: Uri| {
@@ -103,7 +104,7 @@ pub(super) async fn connect(env: &Env, node: &Node) -> Channel {
     endpoint.connect_with_connector(dial).await.unwrap()
 }
 
-/// One attach stream.
+/// One conversation stream.
 pub(super) struct Attached {
     pub(super) up: mpsc::Sender<AttachRequest>,
     pub(super) down: Streaming<AttachResponse>,
@@ -123,7 +124,7 @@ impl Attached {
         Ok(Self { up, down })
     }
 
-    /// A customer's stream from a place on, not yet read.
+    /// Opens a customer stream at `cursor` without reading from it.
     pub(super) async fn begin(channel: Channel, id: &str, cursor: u64) -> Result<Self, Status> {
         let begin = AttachBegin {
             conversation_id: id.to_owned(),
@@ -133,15 +134,15 @@ impl Attached {
         Self::open(channel, attach_request::Request::Begin(begin)).await
     }
 
-    /// The next message; none at the end.
+    /// Returns the next message, or `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> Result<Option<attach_response::Response>, Status> {
         let message = timeout(WAIT, self.down.message()).await;
-        let message = message.expect("the stream says something")?;
+        let message = message.expect("a message arrives in time")?;
         Ok(message.and_then(|message| message.response))
     }
 }
 
-/// Calls whose messages are bytes, whatever they hold.
+/// A client that sends and receives messages as raw bytes.
 #[derive(Clone)]
 pub(super) struct Raw(pub(super) Channel);
 
@@ -152,7 +153,7 @@ impl Raw {
         grpc
     }
 
-    /// Asks a unary method.
+    /// Calls a unary method.
     pub(super) async fn call(&self, path: &str, message: Vec<u8>) -> Result<Vec<u8>, Status> {
         let path: PathAndQuery = path.parse().unwrap();
         let mut grpc = self.ready().await;
@@ -173,7 +174,7 @@ impl Raw {
     }
 }
 
-/// Bytes as they are.
+/// A codec that passes bytes through unchanged.
 #[derive(Clone, Copy)]
 struct BytesCodec;
 

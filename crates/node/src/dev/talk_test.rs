@@ -1,4 +1,5 @@
-//! Claims about conversations over three nodes in one process, through the SDK.
+//! Tests of conversations through the SDK on a three-node in-process cluster, and helpers that
+//! other cluster tests share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use super::{Dev, DevOptions, dev};
 use crate::Profile;
 use crate::start::Node;
 
-/// A virtual minute: far above every deadline on the way.
+/// The default test timeout: one minute of virtual time, well above every internal deadline.
 pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn client_of(env: &Env, addresses: &[String]) -> Client {
@@ -36,7 +37,8 @@ pub(crate) async fn formed(env: &Env, wan: bool) -> Dev {
     formed_with(env, options).await
 }
 
-/// For what takes hours: a leader is heard four times less often, and so much sooner the hours are over.
+/// Returns options for tests that span hours of virtual time. Heartbeats are four times less
+/// frequent, so the tests run that much faster.
 pub(crate) fn patient() -> DevOptions {
     DevOptions {
         profile: Some(Profile::Global),
@@ -51,14 +53,14 @@ pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> Dev {
     dev
 }
 
-/// Waits until every node takes clients' calls.
+/// Waits until every node is ready to serve clients.
 pub(crate) async fn is_formed(dev: &Dev) {
     timeout(WAIT, dev.ready())
         .await
         .expect("three nodes form a cluster");
 }
 
-/// The addresses of the nodes, that of the cell's leader last; the leader's place in `dev`.
+/// Returns the API addresses with the cell's leader last, and the leader's index in `dev`.
 pub(crate) async fn by_role(dev: &Dev) -> (Vec<String>, usize) {
     let leader = async {
         loop {
@@ -75,7 +77,7 @@ pub(crate) async fn by_role(dev: &Dev) -> (Vec<String>, usize) {
     (order, at)
 }
 
-/// Desks of everybody who serves in English.
+/// Signs in every English-speaking agent.
 pub(crate) fn desks(client: &Client) -> Vec<AgentDesk> {
     let plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
     let names = plan
@@ -93,7 +95,8 @@ pub(crate) fn desks(client: &Client) -> Vec<AgentDesk> {
         .collect()
 }
 
-/// The desk that took the conversation, and its owner epoch.
+/// Waits until one of the agents accepts the conversation. Returns that agent's session and the
+/// owner epoch.
 pub(crate) async fn taken(
     desks: Vec<AgentDesk>,
     env: &Env,
@@ -122,11 +125,11 @@ pub(crate) async fn taken(
     }
     let (mut desk, _) = timeout(WAIT, first.recv())
         .await
-        .expect("an agent is offered the work")
+        .expect("an agent is offered the conversation")
         .unwrap();
     let epoch = timeout(WAIT, held(&mut desk))
         .await
-        .expect("the agent holds it");
+        .expect("the conversation is assigned to the agent");
     (desk, epoch)
 }
 
@@ -141,7 +144,7 @@ async fn held(desk: &mut AgentDesk) -> u64 {
     }
 }
 
-/// Texts that the customer reads, until `text` has come.
+/// Reads the customer's stream until a message with `text` arrives.
 pub(crate) async fn read_until(conversation: &mut Conversation, text: &str) {
     let reading = async {
         while let Some(event) = conversation.next().await {
@@ -152,7 +155,7 @@ pub(crate) async fn read_until(conversation: &mut Conversation, text: &str) {
                 return;
             }
         }
-        panic!("the stream ended before {text:?} came");
+        panic!("the stream ended before {text:?} arrived");
     };
     timeout(WAIT, reading).await.expect("the message arrives");
 }
@@ -187,7 +190,7 @@ pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_is_held_between_two_nodes_and_read_at_the_third() {
+async fn conversation_across_two_nodes_is_readable_on_the_third() {
     let env = memory::env(11);
     let dev = formed(&env, false).await;
     let (order, _) = by_role(&dev).await;
@@ -211,7 +214,7 @@ async fn a_conversation_is_held_between_two_nodes_and_read_at_the_third() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_conversation_goes_on_when_the_leader_s_node_is_lost() {
+async fn conversation_survives_leader_failure() {
     let env = memory::env(12);
     let dev = formed(&env, false).await;
     let (order, leader) = by_role(&dev).await;
@@ -226,7 +229,7 @@ async fn a_conversation_goes_on_when_the_leader_s_node_is_lost() {
     for turn in 0..5 {
         timeout(WAIT, conversation.send(&format!("after {turn}")))
             .await
-            .expect("it is answered")
+            .expect("the message is acknowledged")
             .unwrap();
     }
     let sent = (0..5)
@@ -237,7 +240,7 @@ async fn a_conversation_goes_on_when_the_leader_s_node_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_at_a_node_that_drains_resumes_elsewhere_without_gap_or_repeat() {
+async fn stream_on_draining_node_resumes_elsewhere_without_gaps_or_duplicates() {
     let env = memory::env(13);
     let dev = formed(&env, false).await;
     let (order, leader) = by_role(&dev).await;
@@ -252,11 +255,11 @@ async fn a_stream_at_a_node_that_drains_resumes_elsewhere_without_gap_or_repeat(
     for turn in 0..20 {
         timeout(WAIT, conversation.send(&format!("{turn}")))
             .await
-            .expect("it is answered")
+            .expect("the message is acknowledged")
             .unwrap();
         read_until(&mut conversation, &format!("{turn}")).await;
     }
-    timeout(WAIT, drain).await.expect("the drain ends").unwrap();
+    timeout(WAIT, drain).await.expect("the drain finishes").unwrap();
     let expected: Vec<String> = std::iter::once("hello".to_owned())
         .chain((0..20).map(|turn| turn.to_string()))
         .collect();
@@ -264,7 +267,7 @@ async fn a_stream_at_a_node_that_drains_resumes_elsewhere_without_gap_or_repeat(
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_sites_with_real_distances_form_and_serve() {
+async fn cluster_with_wan_latency_forms_and_serves() {
     let env = memory::env(14);
     let dev = formed(&env, true).await;
     assert_eq!(dev.nodes()[0].identity().profile, "global");

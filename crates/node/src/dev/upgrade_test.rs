@@ -1,4 +1,4 @@
-//! Claims about a cluster of which not every node is upgraded yet.
+//! Tests of a cluster with mixed versions during a rolling upgrade.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::talk_test::client_of;
 use crate::doors::link;
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_an_older_node_lacks_is_refused_until_that_node_is_to_go() {
+async fn new_command_is_refused_until_older_node_is_removed() {
     let (env, dev) = formed(82).await;
     let peer = dev.nodes()[0].addresses().peer.to_string();
     let channel = link::channel(Arc::clone(&env.network), peer).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_command_that_an_older_node_lacks_is_refused_until_that_node_is_to_go(
     };
     client.operator().remove_node(remove).await.unwrap();
     let judged = client.operator().replace_site(replace).await.unwrap_err();
-    let why = "the machine itself says no: two sites would be left";
+    let why = "the state machine must refuse because only two sites would remain";
     assert_eq!(judged.reason, ErrorReason::NoSuccessor, "{why}");
     for node in dev.nodes() {
         node.kill().await;

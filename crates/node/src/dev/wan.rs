@@ -1,7 +1,8 @@
-//! Round trips between sites that stand in one process.
-//! Promise: bytes keep their order; each direction is late by half of the pair's round trip; the
-//! bytes under way are bounded.
-//! Not here: loss, cuts and rates (the simulation and `chaos`).
+//! Simulated network latency between the sites of the in-process cluster.
+//!
+//! Each direction is delayed by half of the round-trip time between the two sites. Bytes stay in
+//! order, and the amount in flight is bounded. Packet loss, partitions and bandwidth limits are
+//! covered by `sim` and `chaos`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,17 +19,19 @@ use tokio::time::Instant;
 
 use crate::Profile;
 
-/// Round trips between the sites of `dev --wan`, milliseconds: Shanghai, Frankfurt, Virginia.
+/// Round-trip times in milliseconds between the sites of `dev --wan`: Shanghai, Frankfurt and
+/// Virginia.
 const ROUND_TRIPS_MS: [(&str, &str, u64); 3] =
     [("sha", "fra", 220), ("sha", "iad", 220), ("fra", "iad", 90)];
-/// A round trip up to this is `regional`.
+/// The longest round-trip time that the `regional` profile supports.
 const REGIONAL_MS_MAX: u64 = 60;
-/// Bytes read at once.
+/// Maximum number of bytes read per chunk.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Pieces under way in one direction: at least 4 MiB, more than a window of 250 ms.
+/// Maximum number of chunks in flight per direction. This is at least 4 MiB, more than a 250 ms
+/// window needs.
 const PIECES_MAX: usize = 1_024;
 
-/// The profile that fits the distances.
+/// Returns the timing profile that suits the simulated round-trip times.
 pub(super) fn profile() -> Profile {
     let longest = ROUND_TRIPS_MS
         .iter()
@@ -42,7 +45,7 @@ pub(super) fn profile() -> Profile {
     }
 }
 
-/// How long a byte takes from one site to another.
+/// Returns the one-way delay between two sites.
 #[must_use]
 pub fn one_way(from: &str, to: &str) -> Duration {
     let pair = |(a, b, _): &&(&str, &str, u64)| (*a, *b) == (from, to) || (*b, *a) == (from, to);
@@ -50,7 +53,8 @@ pub fn one_way(from: &str, to: &str) -> Duration {
     Duration::from_millis(round_trip / 2)
 }
 
-/// The sites of one process: which port belongs to which. Clones share it.
+/// The simulated links between sites. Maps each listening port to its site, and clones share that
+/// map.
 #[derive(Clone, Default)]
 pub struct Links {
     delayed: bool,
@@ -58,7 +62,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Links with the round trips of real distances, or without any.
+    /// Creates links with realistic latency if `delayed` is true, and without any otherwise.
     #[must_use]
     pub fn new(delayed: bool) -> Self {
         Self {
@@ -67,7 +71,7 @@ impl Links {
         }
     }
 
-    /// The network of `env` as a node of `site` has it.
+    /// Wraps the network of `env` with the latency that a node at `site` sees.
     #[must_use]
     pub fn wrap(&self, env: &Env, site: &str) -> Arc<dyn Network> {
         if !self.delayed {
@@ -106,7 +110,7 @@ impl Network for Wan {
             .and_then(|port| port.parse::<u16>().ok());
         let to = port.and_then(|port| self.ports.lock().get(&port).cloned());
         let delay = to.map_or(Duration::ZERO, |to| one_way(&self.site, &to));
-        // SYN and SYN-ACK are on the way as long as anything else.
+        // The TCP handshake takes one round trip.
         tokio::time::sleep(delay * 2).await;
         let far = self.inner.dial(addr).await?;
         if delay.is_zero() {
@@ -121,7 +125,7 @@ impl Network for Wan {
     }
 }
 
-/// Carries one direction, each piece late by `delay`; the end of the stream as well.
+/// Copies one direction of a connection, delaying each chunk and the end of the stream by `delay`.
 fn carry<A, B>(lane: &Lane, from: ReadHalf<A>, to: WriteHalf<B>, delay: Duration)
 where
     A: tokio::io::AsyncRead + Send + 'static,
@@ -144,7 +148,7 @@ async fn read<A: tokio::io::AsyncRead>(
             () = give.closed() => return,
             read = from.read_buf(&mut piece) => read,
         };
-        // An empty piece is the end.
+        // An empty chunk marks the end of the stream.
         let ended = !matches!(read, Ok(more) if more > 0);
         if give
             .send((Instant::now() + delay, piece.freeze()))
@@ -181,7 +185,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn bytes_arrive_in_order_and_late_by_half_a_round_trip() {
+    async fn bytes_arrive_in_order_after_half_a_round_trip() {
         let env = memory::env(1);
         let links = Links::new(true);
         let (sha, fra) = (links.wrap(&env, "sha"), links.wrap(&env, "fra"));
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_distances_of_dev_need_the_global_profile() {
+    fn simulated_latencies_need_global_profile() {
         assert_eq!(profile(), Profile::Global);
         assert_eq!(one_way("iad", "fra"), Duration::from_millis(45));
         assert_eq!(one_way("fra", "fra"), Duration::ZERO);

@@ -1,7 +1,11 @@
-//! One open forward connection, as the edge's side sees it: calls and streams by their numbers.
-//! Promise: a call gets one answer or learns that the path broke; a stream's messages go up as the owner
-//! grants it and come down as the client reads; tables and queues are bounded.
-//! Not here: dialling (`link`), how much is granted (`credit`), finding the leader (`mod`).
+//! The edge's side of one forwarding connection, which multiplexes calls and streams by call ID.
+//!
+//! Every call gets exactly one response or learns that the connection broke. Stream messages go
+//! upstream as the leader grants credit and downstream as the client reads them. All tables and
+//! queues are bounded.
+//!
+//! See `link` for dialing, `flow_control` for window sizes, and the parent module for leader
+//! discovery.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,53 +26,55 @@ use super::forwarded::{Client, Forwarded};
 use super::news::{News, Telling};
 use crate::refuse;
 
-/// Calls and streams under way on one connection: the streams of one node (20,000) and its unary
-/// calls, rounded up. One more is refused.
+/// Maximum number of calls and streams in flight on one connection: a node's 20,000 streams plus
+/// its unary calls, rounded up. Further ones are refused.
 const CALLS_MAX: usize = 32_768;
-/// Messages that wait for one stream's reader at the edge: what the owner was granted, and its last word.
+/// Capacity of a stream's downstream queue at the edge: the window granted to the leader, plus one
+/// slot for a final error.
 const STREAM_DOWN_BOUND: usize = WINDOW.messages as usize + 1;
 
-/// Who waits under a number.
+/// The call or stream that is registered under a call ID.
 enum Waiter {
     Call(oneshot::Sender<Result<forward_answer::Response, Refusal>>),
     Stream(Reader),
 }
 
-/// The reader of a stream.
+/// The receiving end of a forwarded stream.
 struct Reader {
     give: mailbox::Sender<StreamDown>,
-    /// Told once, by the first answer: the owner serves the stream or refuses it.
+    /// Completed by the first response, which shows whether the leader accepted or refused the
+    /// stream.
     opened: Option<oneshot::Sender<Result<(), Refusal>>>,
-    /// The way up.
+    /// Flow-control credit for the upstream direction.
     up: Arc<Credit>,
 }
 
-/// A stream that is over takes nothing up.
+/// Closes the upstream credit, so that an ended stream sends nothing more.
 impl Drop for Reader {
     fn drop(&mut self) {
         self.up.close();
     }
 }
 
-/// How a remote call ended without an answer.
+/// Reason that a forwarded call ended without a response.
 #[derive(Debug)]
 pub(super) enum CallEnd {
-    /// Nothing was sent.
+    /// The request was not sent.
     NotSent(Refusal),
-    /// It was sent and the path broke, or the deadline passed.
+    /// The request was sent, and then the connection broke or the deadline passed.
     Broken,
 }
 
 /// An open connection to one peer.
 pub(super) struct Conn {
     pub(super) out: mpsc::Sender<ForwardRequest>,
-    /// What the owner's side takes of each stream.
+    /// The peer's receive window for each stream.
     window: ForwardWindow,
     table: Mutex<BTreeMap<u64, Waiter>>,
-    /// What the owners are to be told of their streams.
+    /// Grants and end-of-stream events that are waiting to be sent to the peer.
     pub(super) telling: Telling,
     last: AtomicU64,
-    /// Asks the keeper to drop the connection.
+    /// Signals the link's task to close the connection.
     pub(super) cut: Notify,
 }
 
@@ -98,7 +104,7 @@ impl Conn {
         Ok(call)
     }
 
-    /// Asks and waits; the caller bounds the wait.
+    /// Sends a unary call and waits for the response. The caller must apply a timeout.
     pub(super) async fn call(
         self: &Arc<Self>,
         request: ForwardCall,
@@ -120,7 +126,7 @@ impl Conn {
         answered.await.map_err(|_| CallEnd::Broken)
     }
 
-    /// Opens a stream; returns when its first answer has come. The caller bounds the wait.
+    /// Opens a stream and waits for its first response. The caller must apply a timeout.
     pub(super) async fn open(self: &Arc<Self>, first: ForwardUp) -> Result<Forwarded, Refusal> {
         let (give, down) = mailbox::bounded("forward.down", STREAM_DOWN_BOUND);
         let (opened, opening) = oneshot::channel();
@@ -142,7 +148,8 @@ impl Conn {
         if self.out.send(frame).await.is_err() {
             return Err(refuse::not_leader(None));
         }
-        // A path that broke before the first answer: nothing was shown, the stream is opened anew.
+        // If the connection broke before the first response, the client has seen nothing, so the
+        // open can be retried.
         opening
             .await
             .unwrap_or_else(|_| Err(refuse::not_leader(None)))?;
@@ -158,7 +165,7 @@ impl Conn {
         })
     }
 
-    /// Gives a frame to whoever waits for it.
+    /// Dispatches a received frame to its call or stream.
     pub(super) fn deliver(&self, response: ForwardResponse) {
         use forward_response::Frame;
         match response.frame {
@@ -170,7 +177,7 @@ impl Conn {
             Some(Frame::Answer(answer)) => {
                 let answer = answer
                     .response
-                    .ok_or_else(|| refuse::internal("an answer without content"));
+                    .ok_or_else(|| refuse::internal("the peer sent an empty response"));
                 self.answer(response.call, answer);
             }
             Some(Frame::Failed(refusal)) => self.fail(response.call, refusal),
@@ -185,7 +192,7 @@ impl Conn {
 
     fn answer(&self, call: u64, answer: Result<forward_answer::Response, Refusal>) {
         if let Some(Waiter::Call(waiting)) = self.table.lock().remove(&call) {
-            // Whoever gave up waiting has no use for the answer.
+            // The caller may have stopped waiting.
             let _ = waiting.send(answer);
         }
     }
@@ -196,25 +203,27 @@ impl Conn {
             return;
         };
         if let Some(opened) = reader.opened.take() {
-            // Whoever gave up waiting has taken the stream out of the table.
+            // A caller that stopped waiting also removes the stream from the table.
             let _ = opened.send(Ok(()));
         }
         if reader.give.len() < STREAM_DOWN_BOUND - 1 && reader.give.try_send(message).is_ok() {
             return;
         }
-        // The reader has gone, or the owner keeps to no window: that stream ends and no other.
+        // The reader is gone or the leader exceeded its window. End only this stream.
         let ended = table.remove(&call);
         drop(table);
         if let Some(Waiter::Stream(reader)) = ended {
-            let refusal = refuse::internal("the owner sent more than it was granted");
-            // A reader that has gone needs no reason.
+            let refusal = refuse::internal("the leader exceeded the stream's flow-control window");
+            // If the reader is gone, it does not need the error.
             let _ = reader.give.try_send(StreamDown::Failed(Box::new(refusal)));
         }
         self.note_end(call, Some(true));
     }
 
-    /// The stream's reader has gone; `stop` says whose fault it is, unless the owner was told that nothing
-    /// follows. A stream that its owner has ended before is not in the table.
+    /// Ends a stream whose reader was dropped. Does nothing if the leader already ended it.
+    ///
+    /// `stop` is `Some(true)` if the server caused the end, `Some(false)` if the client did, and
+    /// `None` if the leader was already notified that the client sends nothing more.
     pub(super) fn unread(&self, call: u64, stop: Option<bool>) {
         let ended = self.table.lock().remove(&call);
         if ended.is_some() {
@@ -229,7 +238,7 @@ impl Conn {
         });
     }
 
-    /// Tells the owners of their streams, for as long as the connection lasts.
+    /// Sends pending stream events to the peer until the connection closes.
     pub(super) async fn tell(&self) {
         self.telling.tell(&self.out, frames).await;
     }
@@ -239,7 +248,8 @@ impl Conn {
             Some(Waiter::Call(waiting)) => drop(waiting.send(Err(refusal))),
             Some(Waiter::Stream(mut reader)) => match reader.opened.take() {
                 Some(opened) => drop(opened.send(Err(refusal))),
-                // An empty refusal is the quiet end of a stream. There is a place for the last word.
+                // An empty refusal is a normal end of stream. For an error, the queue has a
+                // reserved slot.
                 None if refusal != Refusal::default() => {
                     let _ = reader.give.try_send(StreamDown::Failed(Box::new(refusal)));
                 }
@@ -249,13 +259,13 @@ impl Conn {
         }
     }
 
-    /// The connection is gone: everything on it learns that the path broke.
+    /// Fails all pending calls and streams after the connection has closed.
     pub(super) fn end(&self) {
         self.table.lock().clear();
     }
 }
 
-/// Takes a call out of the table when its caller gives up.
+/// Guard that unregisters a call if its caller stops waiting.
 struct Leave<'a> {
     conn: &'a Conn,
     call: u64,
@@ -263,7 +273,7 @@ struct Leave<'a> {
 }
 
 impl Leave<'_> {
-    /// The call stays in the table: its stream has begun.
+    /// Keeps the call registered, because its stream is now open.
     fn disarm(mut self) {
         self.armed = false;
     }
@@ -276,13 +286,13 @@ impl Drop for Leave<'_> {
         }
         let waiter = self.conn.table.lock().remove(&self.call);
         if matches!(waiter, Some(Waiter::Stream(_))) {
-            // Whoever gave up has waited for us.
+            // The caller gave up while waiting for the server, so this counts as a server fault.
             self.conn.note_end(self.call, Some(true));
         }
     }
 }
 
-/// What is noted of a stream, as frames.
+/// Converts the pending events of a stream into request frames.
 fn frames(call: u64, news: News) -> Vec<ForwardRequest> {
     use forward_request::Frame;
     let read = match news {

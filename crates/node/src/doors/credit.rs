@@ -1,7 +1,8 @@
-//! Credit: how much of one stream may be on the way to the other node and wait there.
-//! Promise: a sender that asks before each message is never more than one message above the other side's
-//! window; what was read there comes back in batches of half a window, never message by message.
-//! Not here: carrying grants (`conn`, `serve`).
+//! Credit-based flow control for forwarded streams.
+//!
+//! A sender that checks its credit before each message exceeds the receiver's window by at most one
+//! message. The receiver returns credit in batches of half a window, never per message. The `conn`
+//! and `serve` modules transmit the grants.
 
 use std::collections::VecDeque;
 use std::task::Context;
@@ -10,28 +11,29 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use pb::raft::v1::ForwardWindow;
 
-/// What this node takes of each stream ahead of its reader, both as an owner and as an edge. Messages: a
-/// client that keeps 256 on the way, which is what the owner's own mailbox holds; with a round trip of
-/// 250 ms that is 1,000 a second. Bytes: four texts of 64 KiB, or 256 messages of 1 KiB with their
-/// envelopes; a round trip of 250 ms carries 1 MiB of it a second. 20,000 streams that nobody reads, all at
-/// once, take 5 GB.
+/// This node's receive window for each stream, both as a leader and as an edge.
+///
+/// The 256 messages match the leader's mailbox and allow 1,000 messages per second at a round-trip
+/// time of 250 ms. The 256 KiB fit four 64 KiB texts, or 256 messages of 1 KiB including envelopes,
+/// and allow 1 MiB per second at that round-trip time. If all 20,000 streams stall together, they
+/// buffer 5 GB.
 pub(super) const WINDOW: ForwardWindow = ForwardWindow {
     messages: 256,
     bytes: 256 * 1024,
 };
 
-/// Whether a further message may be sent.
+/// Whether a stream has credit to send another message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
-    /// One may.
+    /// A message can be sent.
     Some,
-    /// Not before the other side has read.
+    /// The window is full until the receiver reads more.
     None,
-    /// Never again: the stream is over, or nobody reads it.
+    /// The stream has ended or its reader is gone, so nothing more can be sent.
     Closed,
 }
 
-/// The sender's account of one direction of one stream.
+/// The sender's flow-control state for one direction of a stream.
 pub(super) struct Credit {
     messages_max: usize,
     bytes_max: usize,
@@ -41,15 +43,15 @@ pub(super) struct Credit {
 
 #[derive(Default)]
 struct State {
-    /// The weights of messages that were sent and not read yet, oldest first.
+    /// Sizes in bytes of the messages that were sent but not yet read, oldest first.
     unread: VecDeque<usize>,
-    /// Their sum.
+    /// Sum of the sizes in `unread`.
     bytes: usize,
     closed: bool,
 }
 
 impl Credit {
-    /// A direction whose far end takes `window`.
+    /// Creates the credit for a receiver with the given `window`.
     pub(super) fn new(window: ForwardWindow) -> Self {
         Self {
             messages_max: usize::try_from(window.messages.max(1)).unwrap_or(usize::MAX),
@@ -59,7 +61,7 @@ impl Credit {
         }
     }
 
-    /// Whether a further message may be sent now.
+    /// Returns whether another message can be sent now.
     pub(super) fn room(&self) -> Room {
         self.room_in(&self.state.lock())
     }
@@ -73,14 +75,15 @@ impl Credit {
         if fits { Room::Some } else { Room::None }
     }
 
-    /// Notes that a message was sent.
+    /// Records that a message of `weight` bytes was sent.
     pub(super) fn spend(&self, weight: usize) {
         let mut state = self.state.lock();
         state.unread.push_back(weight);
         state.bytes += weight;
     }
 
-    /// The far end has read so many. More than were sent are as many as were sent.
+    /// Returns credit for `messages` messages that the receiver has read. Credit beyond the number
+    /// in flight is ignored.
     pub(super) fn grant(&self, messages: u32) {
         let mut state = self.state.lock();
         let had_room = self.room_in(&state) == Room::Some;
@@ -91,7 +94,7 @@ impl Credit {
             state.bytes -= weight;
         }
         if state.unread.is_empty() {
-            // An idle stream keeps no room for a busy hour.
+            // Release the memory from a burst once the stream is idle.
             state.unread.shrink_to(IDLE_WEIGHTS);
         }
         drop(state);
@@ -100,25 +103,25 @@ impl Credit {
         }
     }
 
-    /// No further message may be sent.
+    /// Closes the credit so that no more messages can be sent.
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
         self.changed.wake();
     }
 
-    /// Whether a further message may be sent now; the task is woken when room is made or the credit closed.
-    /// For one task.
+    /// Returns whether another message can be sent now, and registers the task to be woken when
+    /// credit arrives or the stream closes. Supports only one waiting task.
     pub(super) fn watch(&self, context: &mut Context<'_>) -> Room {
-        // Before the look: a change between the two is not missed.
+        // Register before checking, so that a concurrent change is not missed.
         self.changed.register(context.waker());
         self.room()
     }
 }
 
-/// Weights that an idle stream keeps room for.
+/// Capacity that the queue of in-flight message sizes keeps while a stream is idle.
 const IDLE_WEIGHTS: usize = 8;
 
-/// The reader's account: what was read and not granted yet.
+/// The receiver's count of messages and bytes that it has read but not yet granted back.
 #[derive(Default)]
 pub(super) struct Read {
     messages: u32,
@@ -126,7 +129,8 @@ pub(super) struct Read {
 }
 
 impl Read {
-    /// Notes that a message of `weight` bytes was read; how many to grant now, if it is time.
+    /// Records that a message of `weight` bytes was read. Returns the number of messages to grant
+    /// once half a window has accumulated.
     pub(super) fn note(&mut self, weight: usize) -> Option<u32> {
         self.messages += 1;
         self.bytes += weight;
@@ -149,20 +153,20 @@ mod tests {
     }
 
     #[test]
-    fn messages_and_bytes_on_the_way_are_bounded_and_one_alone_always_fits() {
+    fn window_bounds_messages_and_bytes_but_always_admits_one_message() {
         let credit = credit(3, 100);
         for weight in [10, 20] {
             assert_eq!(credit.room(), Room::Some);
             credit.spend(weight);
         }
         credit.spend(10);
-        assert_eq!(credit.room(), Room::None, "three messages");
+        assert_eq!(credit.room(), Room::None, "the limit of three messages is reached");
         credit.grant(2);
         assert_eq!(credit.room(), Room::Some);
         credit.spend(90);
         assert_eq!(credit.room(), Room::None, "100 bytes");
         credit.grant(9);
-        assert_eq!(credit.room(), Room::Some, "a grant too many is none");
+        assert_eq!(credit.room(), Room::Some, "excess credit is ignored");
         credit.spend(1_000);
         assert_eq!(credit.room(), Room::None);
         credit.grant(1);
@@ -172,11 +176,11 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_grants_by_halves_and_so_that_a_full_window_is_always_granted() {
+    fn receiver_grants_half_windows_and_a_full_window_always_triggers_a_grant() {
         let mut read = Read::default();
         let granted: Vec<u32> = (0..256).filter_map(|_| read.note(300)).collect();
         assert_eq!(granted, [128, 128]);
-        // Whatever closes the window of its sender is at least half of it once it was read.
+        // Reading any sequence of messages that fills the sender's window must trigger a grant.
         for weight in [1, 300, 2_048, 70_000, 1 << 20] {
             let credit = Credit::new(WINDOW);
             let mut read = Read::default();
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_goes_on_with_a_grant_and_ends_with_the_stream() {
+    async fn blocked_sender_wakes_on_grant_and_on_close() {
         let credit = credit(1, 100);
         let room = poll_fn(|context| match credit.watch(context) {
             Room::None => Poll::Pending,

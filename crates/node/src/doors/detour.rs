@@ -1,7 +1,10 @@
-//! The way to a leader through a third node, where the link between this node and the leader is down and both reach that one.
-//! Promise: only a way that has answered is taken, so that a dead leader costs no call a round trip; nothing is passed on twice,
-//! and what is passed on is refused only where it was certainly not done.
-//! Not here: who leads (`route`), asking again (`mod`).
+//! Relays calls and streams through a third node when the direct link to a leader is down.
+//!
+//! A relay is used only after a probe through it has succeeded, so a dead leader does not cost
+//! calls an extra round trip. A request is relayed at most once, and it is refused only if it was
+//! definitely not executed.
+//!
+//! Leader discovery is in `route`, and retries are in the parent module.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,38 +24,39 @@ use super::route::Route;
 use super::{Doors, OPEN_DEADLINE, RETRY_PAUSE, as_answer, may_try_again, millis, patience, reads};
 use crate::refuse;
 
-/// While calls wait for a peer that is not connected, others are asked so often whether they reach it.
+/// Interval between probes for a relay while calls are waiting for a disconnected peer.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A way through a third node answers within this: two round trips of 250 ms, twice.
+/// Timeout for a relay probe: twice the time of two 250 ms round trips.
 const LOOK_WAIT: Duration = Duration::from_secs(1);
 
-/// What is known of another way to one peer.
+/// Relay state for one peer.
 #[derive(Default)]
 pub(super) struct Detour {
-    /// The node through which the peer has answered.
+    /// The node through which the peer responded to a probe.
     through: Mutex<Option<u64>>,
     looked: Seldom,
 }
 
 impl Detour {
-    /// It is not needed any more, or has failed.
+    /// Forgets the relay because it failed or is no longer needed.
     pub(super) fn forget(&self) {
         *self.through.lock() = None;
     }
 }
 
-/// How something gets to a peer.
+/// A direct or relayed path to a peer.
 pub(super) struct Way {
     pub(super) conn: Arc<Conn>,
-    /// The peer, where the connection is one to a third node; else 0.
+    /// The target peer's node ID if `conn` leads to a relay, or 0 if the path is direct.
     pub(super) onward_to: u64,
     link: Arc<Link>,
 }
 
 impl Way {
-    /// What came back by it. The third node may reach the peer no more: that is found out anew before anything else goes there.
+    /// Inspects and returns a result that arrived over this path. If the relay may have lost its
+    /// connection to the peer, it is forgotten and must be probed again before its next use.
     pub(super) fn gave<T>(&self, answer: Result<T, Refusal>) -> Result<T, Refusal> {
-        // Only the peer itself names a leader.
+        // Only the peer itself returns a leader hint.
         let is_lost = |no: &Refusal| may_try_again(no) && refuse::leader_of(no).is_none();
         if self.onward_to != 0 && answer.as_ref().is_err_and(is_lost) {
             self.link.detour.forget();
@@ -60,8 +64,11 @@ impl Way {
         answer
     }
 
-    /// A stream that was opened by it. One through a third node ends when the link is back, and its client opens it again: the owner
-    /// takes that node for the client's edge, and would not see this one fail.
+    /// Wraps a stream that was opened over this path.
+    ///
+    /// A relayed stream ends when the direct link recovers, so that its client reopens it. While a
+    /// stream is relayed, the leader treats the relay as the client's edge and would not notice a
+    /// failure of this node.
     pub(super) fn carries(&self, opened: Opened) -> Opened {
         if self.onward_to == 0 {
             return opened;
@@ -73,8 +80,9 @@ impl Way {
 }
 
 impl Doors {
-    /// The way to a peer that may lead `group`; without one, another member is asked next. A connection that is being made is waited
-    /// for a moment, within `deadline`.
+    /// Returns a path to a peer that may be the leader of `group`. Waits briefly for a pending
+    /// connection, but not past `deadline`. If there is no path, fails with `NOT_LEADER` so that
+    /// the next attempt tries another member.
     pub(super) async fn way(
         &self,
         (group, peer): (u32, u64),
@@ -102,7 +110,7 @@ impl Doors {
         })
     }
 
-    /// Whether the leader of a group is reached through a third node.
+    /// Returns true if the leader of `group` is currently reached through a relay.
     pub(crate) fn has_detour(&self, group: u32) -> bool {
         let Route::Peer(leader) = self.shared.routes.find(group) else {
             return false;
@@ -111,13 +119,14 @@ impl Doors {
         link.is_some_and(|link| self.around(&link).is_some())
     }
 
-    /// The connection to the node through which a peer has answered.
+    /// Returns the connection to the relay for a peer, if one is known and connected.
     fn around(&self, link: &Link) -> Option<Arc<Conn>> {
         let through = (*link.detour.through.lock())?;
         self.open_conn(through)
     }
 
-    /// Asks the peer for its account through every node that is connected: the first answer shows the shortest way.
+    /// Requests the peer's status through every connected node. The first node to respond is the
+    /// fastest relay.
     async fn look_around(self, peer: u64, detour: Arc<Detour>) {
         let call = ForwardCall {
             deadline_ms: millis(LOOK_WAIT),
@@ -127,7 +136,7 @@ impl Doors {
         };
         let ask = async |through: u64| {
             let answer = self.open_conn(through)?.call(call.clone()).await;
-            // An older program passes nothing on, and gives its own account.
+            // An older version does not relay requests and returns its own status.
             let Ok(Ok(forward_answer::Response::NodeStatus(account))) = answer else {
                 return None;
             };
@@ -140,18 +149,18 @@ impl Doors {
             && !self.is_connected(peer)
             && detour.through.lock().replace(through).is_none()
         {
-            tracing::info!(peer, through, "a peer is reached through another node");
+            tracing::info!(peer, through, "reaching a peer through a relay node");
         }
     }
 
-    /// A call that an edge could not bring to the node for which it is meant.
+    /// Relays a call for an edge that cannot reach the target node directly.
     pub(super) async fn pass_call(&self, mut call: ForwardCall) -> CallAnswer {
         let conn = self.onward(&mut call.onward_to)?;
         let (deadline, reads) = (Instant::now() + patience(&call), reads(&call));
         as_answer(timeout_at(deadline, conn.call(call)).await, reads)
     }
 
-    /// The same of a stream.
+    /// Relays a stream for an edge that cannot reach the target node directly.
     pub(super) async fn pass_stream(&self, mut first: ForwardUp) -> Result<Opened, Refusal> {
         let conn = self.onward(&mut first.onward_to)?;
         let opened = timeout(OPEN_DEADLINE, conn.open(first)).await;
@@ -159,7 +168,8 @@ impl Doors {
         Ok(opened?.opened())
     }
 
-    /// The connection to the node that is named, which then passes nothing on.
+    /// Returns the connection to the target node and clears `onward_to`, so that the request is not
+    /// relayed again.
     fn onward(&self, onward_to: &mut u64) -> Result<Arc<Conn>, Refusal> {
         let conn = self.open_conn(std::mem::take(onward_to));
         conn.ok_or_else(|| refuse::not_leader(None))

@@ -1,4 +1,4 @@
-//! Claims about an edge whose link to the leader is down, while a third node reaches both.
+//! Tests for relaying when an edge's link to the leader is down but a third node can reach both.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ struct Cut {
     bench: Bench,
     edge: Doors,
     leader: Arc<Fake>,
-    /// Where the leader listens, which the edge does not know.
+    /// The leader's address, which is hidden from the edge.
     address: String,
 }
 
@@ -45,7 +45,8 @@ async fn cut() -> Cut {
     }
 }
 
-/// The edge has a replica, which names this leader and hears no more.
+/// Gives the edge a local replica that reports `leader` as the leader and receives no further
+/// updates.
 fn follow(bench: &Bench, edge: &Doors, leader: u64) {
     let (says, leadership) = watch::channel(Leadership {
         term: 1,
@@ -57,57 +58,57 @@ fn follow(bench: &Bench, edge: &Doors, leader: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_hears_nobody_is_not_believed_once_its_leader_has_named_another_one() {
+async fn isolated_replica_is_ignored_once_its_leader_hints_at_another() {
     let cut = cut().await;
     follow(&cut.bench, &cut.edge, THIRD);
-    cut.edge.call(mark()).await.expect("it gets through");
+    cut.edge.call(mark()).await.expect("the call should succeed");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_through_a_third_node_ends_when_the_link_is_back() {
+async fn relayed_stream_ends_when_the_direct_link_recovers() {
     let cut = cut().await;
-    let opened = cut.edge.open(attach()).await.expect("it is opened");
+    let opened = cut.edge.open(attach()).await.expect("the stream should open");
     let mut stream = Client::of(opened, &cut.bench.env.edge);
     assert!(stream.down.recv().await.is_some());
     let mut next = async || timeout(Duration::from_secs(5), stream.down.recv()).await;
-    assert!(next().await.is_err(), "it goes on");
+    assert!(next().await.is_err(), "the stream should stay open");
     cut.bench.directory.set(LEADER, cut.address);
-    assert!(next().await.expect("it ends").is_none());
+    assert!(next().await.expect("the stream should end").is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_go_through_a_third_node_until_the_link_is_back() {
+async fn calls_are_relayed_until_the_direct_link_recovers() {
     let cut = cut().await;
-    cut.edge.call(mark()).await.expect("it gets through");
+    cut.edge.call(mark()).await.expect("the call should succeed");
     assert!(cut.edge.has_detour(MAIN));
 
     cut.bench.directory.set(LEADER, cut.address);
     sleep(Duration::from_secs(1)).await;
     assert!(!cut.edge.has_detour(MAIN));
-    cut.edge.call(mark()).await.expect("it gets through");
+    cut.edge.call(mark()).await.expect("the call should succeed");
     assert_eq!(*cut.leader.edges.lock(), [THIRD, 1]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_goes_both_ways_through_a_third_node_and_ends_with_the_second_hop() {
+async fn relayed_stream_is_bidirectional_and_ends_with_the_second_hop() {
     let cut = cut().await;
-    let opened = cut.edge.open(attach()).await.expect("it is opened");
+    let opened = cut.edge.open(attach()).await.expect("the stream should open");
     let mut stream = Client::of(opened, &cut.bench.env.edge);
     let said = forward_up::Request::Attach(AttachRequest::default());
     let sent = stream.up.send(StreamUp::Message(Box::new(said))).await;
     assert!(sent.is_ok());
-    for _ in ["the first answer", "the echo"] {
+    for _ in ["the first response", "the echo"] {
         let heard = stream.down.recv().await;
         assert!(matches!(heard, Some(StreamDown::Message(_))), "{heard:?}");
     }
     cut.bench.servers[0].cut();
-    assert!(stream.down.recv().await.is_none(), "the path broke");
+    assert!(stream.down.recv().await.is_none(), "the stream should end when the connection breaks");
 }
 
 #[tokio::test(start_paused = true)]
-async fn once_the_leader_is_gone_for_the_third_node_too_calls_are_certainly_not_done() {
+async fn calls_are_refused_as_not_executed_when_the_relay_loses_the_leader() {
     let cut = cut().await;
-    cut.edge.call(mark()).await.expect("it gets through");
+    cut.edge.call(mark()).await.expect("the call should succeed");
     cut.bench.servers[0].cut();
     sleep(Duration::from_millis(100)).await;
     let refused = cut.edge.call(mark()).await.unwrap_err();
@@ -117,7 +118,7 @@ async fn once_the_leader_is_gone_for_the_third_node_too_calls_are_certainly_not_
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_passed_on_to_a_node_that_is_not_connected() {
+async fn call_is_not_relayed_to_a_disconnected_node() {
     let cut = cut().await;
     let call = ForwardCall {
         onward_to: 99,
@@ -125,5 +126,5 @@ async fn nothing_is_passed_on_to_a_node_that_is_not_connected() {
     };
     let refused = cut.edge.pass_call(call).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
-    assert_eq!(cut.edge.shared.links.lock().len(), 2, "nobody is dialled");
+    assert_eq!(cut.edge.shared.links.lock().len(), 2, "no new peer should be dialed");
 }

@@ -1,4 +1,4 @@
-//! Claims about calls that wait for the disk of the node that is asked.
+//! Tests for calls that block on the receiving node's disk.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::doors_test::{Bench, mark};
 use super::session::DISK_CALLS_MAX;
 
 #[tokio::test(start_paused = true)]
-async fn calls_that_wait_for_a_disk_that_hangs_are_bounded_and_leave_room_for_all_others() {
+async fn calls_blocked_on_a_hung_disk_are_bounded_and_do_not_block_other_calls() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let leader = bench.owner(true, None);
@@ -25,6 +25,6 @@ async fn calls_that_wait_for_a_disk_that_hangs_are_bounded_and_leave_room_for_al
     }
     let start = Instant::now();
     assert_eq!(copy().await, None);
-    assert!(start.elapsed() < within, "one more is refused");
+    assert!(start.elapsed() < within, "a call over the limit should be refused immediately");
     doors.call(mark()).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Claims about the way to the owners: hints, hops, streams, strangers.
+//! Tests for request forwarding: leader hints, retries, streams and peer validation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ use crate::status::OwnAccount;
 pub(super) const MAIN: u32 = 1;
 const SITES: [&str; 3] = ["sha", "fra", "iad"];
 
-/// A node of this id that has nothing, and whose disk hangs.
+/// A stub node with the given ID that has no replicas and whose disk hangs.
 struct Nothing(u64);
 
 #[async_trait::async_trait]
@@ -86,10 +86,10 @@ impl OwnAccount for Nothing {
 #[async_trait::async_trait]
 impl ports::Hands for Nothing {
     async fn act(&self, node: &str, request: forward_call::Request) -> CallAnswer {
-        assert_eq!(node, "", "the node was found before");
+        assert_eq!(node, "", "the target node should already be resolved");
         match request {
             forward_call::Request::SetLogLevel(_) => {
-                Err(refuse::field_invalid("filter", "is wrong"))
+                Err(refuse::field_invalid("filter", "is invalid"))
             }
             _ => Ok(forward_answer::Response::ReloadConfig(
                 pb::api::v1::ReloadConfigResponse::default(),
@@ -98,7 +98,7 @@ impl ports::Hands for Nothing {
     }
 }
 
-/// A stream whose owner has `ups` and `downs` of these queues at their far ends.
+/// Builds a stream whose leader side sends requests into `up` and takes responses from `down`.
 pub(super) fn owned(
     up: mailbox::Sender<StreamUp>,
     down: mailbox::Receiver<StreamDown>,
@@ -111,12 +111,12 @@ pub(super) fn owned(
                 && up.send(message).await.is_ok()
             {}
         };
-        lane.spawn("test owner", pulling).detach();
+        lane.spawn("test leader", pulling).detach();
         Box::pin(down)
     })
 }
 
-/// A client of a stream, read by a connection that takes one message ahead.
+/// A stream client whose connection reads one message ahead.
 pub(super) struct Client {
     pub(super) up: mailbox::Sender<StreamUp>,
     pub(super) down: mailbox::Receiver<StreamDown>,
@@ -144,15 +144,15 @@ impl Client {
     }
 }
 
-/// An owner that leads, or knows who does.
+/// A fake group handler that acts as the leader or returns a leader hint.
 pub(super) struct Fake {
     env: Env,
     leads: bool,
     hint: Option<u64>,
     pub(super) asked: AtomicUsize,
-    /// The edges that calls and streams came through.
+    /// The edge node ID of each call and stream received.
     pub(super) edges: Mutex<Vec<u64>>,
-    /// Messages that it takes of one stream.
+    /// Capacity of each stream's request queue, in messages.
     room: usize,
 }
 
@@ -257,13 +257,14 @@ impl Bench {
         })
     }
 
-    /// A node of `cluster` that listens; with an owner it holds a replica that knows no leader.
+    /// Starts a listening node in `cluster`. If a handler is given, the node has a replica that
+    /// knows of no leader other than itself.
     pub(super) async fn node(&mut self, id: u64, cluster: &str, owner: Option<Arc<Fake>>) -> Doors {
         let owner = owner.map(|owner| (owner.leads, owner as Arc<dyn Door>));
         self.node_with(id, cluster, owner).await
     }
 
-    /// The same with any owner; whether it leads.
+    /// Like `node`, but takes any handler together with a flag that says whether it is the leader.
     pub(super) async fn node_with(
         &mut self,
         id: u64,
@@ -349,7 +350,7 @@ pub(super) fn attach() -> ForwardUp {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_follows_the_hint_to_the_leader() {
+async fn call_follows_the_leader_hint() {
     let mut bench = Bench::new();
     let (follower, leader) = (bench.owner(false, Some(3)), bench.owner(true, None));
     let doors = bench.node(1, "c", None).await;
@@ -363,12 +364,12 @@ async fn a_call_follows_the_hint_to_the_leader() {
     assert!(doors.call(mark()).await.is_ok());
     assert!(
         follower.asked.load(Ordering::Relaxed) <= 1,
-        "the hint is remembered"
+        "the hint should be cached"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_waits_for_a_leader_until_its_deadline() {
+async fn call_waits_for_a_leader_until_its_deadline() {
     let mut bench = Bench::new();
     let owner = bench.owner(false, None);
     let doors = bench.node(1, "c", Some(owner.clone())).await;
@@ -383,7 +384,7 @@ async fn a_call_waits_for_a_leader_until_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_gets_a_forwarded_call_looks_for_no_leader() {
+async fn forwarded_call_is_not_forwarded_again() {
     let mut bench = Bench::new();
     let leader = bench.owner(true, None);
     bench.node(3, "c", Some(leader.clone())).await;
@@ -394,7 +395,7 @@ async fn whoever_gets_a_forwarded_call_looks_for_no_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_goes_both_ways_over_the_hop_and_ends_with_its_owner() {
+async fn forwarded_stream_is_bidirectional_and_ends_with_the_leader_side() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let leader = bench.owner(true, None);
@@ -424,12 +425,12 @@ async fn a_stream_goes_both_ways_over_the_hop_and_ends_with_its_owner() {
         .unwrap();
     assert!(
         stream.down.recv().await.is_none(),
-        "the owner ended it quietly"
+        "the leader should end the stream without an error"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_learns_that_its_path_broke() {
+async fn stream_ends_when_its_connection_breaks() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let leader = bench.owner(true, None);
@@ -445,7 +446,7 @@ async fn a_stream_learns_that_its_path_broke() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mutating_call_whose_path_broke_has_an_unknown_outcome() {
+async fn unanswered_mutating_call_has_an_unknown_outcome() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let second = bench.node(2, "c", None).await;
@@ -463,7 +464,7 @@ async fn a_mutating_call_whose_path_broke_has_an_unknown_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_another_cluster_is_refused() {
+async fn node_from_another_cluster_is_refused() {
     let mut bench = Bench::new();
     let stranger = bench.node(1, "other", None).await;
     let leader = bench.owner(true, None);
@@ -475,7 +476,7 @@ async fn a_node_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_to_an_address_where_another_node_answers_is_refused() {
+async fn connection_answered_by_the_wrong_node_is_refused() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     bench.node(2, "c", None).await;
@@ -495,7 +496,7 @@ async fn a_connection_to_an_address_where_another_node_answers_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_owner_learns_the_edge_from_who_is_connected() {
+async fn edge_id_comes_from_the_connection_and_cannot_be_forged() {
     let mut bench = Bench::new();
     let far = bench.node(1, "c", None).await;
     let leader = bench.owner(true, None);
@@ -515,7 +516,7 @@ async fn the_owner_learns_the_edge_from_who_is_connected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_made_up_cell_is_answered_soon_and_leaves_nothing_behind() {
+async fn unknown_cell_is_refused_quickly_and_leaves_no_routing_state() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let start = Instant::now();
@@ -535,13 +536,13 @@ async fn a_made_up_cell_is_answered_soon_and_leaves_nothing_behind() {
             ..attach()
         })
         .await;
-    let refused = opened.expect_err("no such cell");
+    let refused = opened.expect_err("the cell does not exist");
     assert_eq!(refused.reason(), ErrorReason::ConversationNotFound);
     assert_eq!(doors.shared.routes.remembered(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_nodes_that_name_each_other_are_asked_with_pauses_until_the_deadline() {
+async fn circular_leader_hints_are_retried_with_delays_until_the_deadline() {
     let mut bench = Bench::new();
     let (second, third) = (bench.owner(false, Some(3)), bench.owner(false, Some(2)));
     let doors = bench.node(1, "c", None).await;
@@ -552,12 +553,12 @@ async fn two_nodes_that_name_each_other_are_asked_with_pauses_until_the_deadline
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     assert!(start.elapsed() <= Duration::from_millis(2_000));
     let asked = second.asked.load(Ordering::Relaxed) + third.asked.load(Ordering::Relaxed);
-    // 25 ms, half as long at least: 160 pauses in two seconds.
-    assert!((20..=170).contains(&asked), "asked {asked} times");
+    // The 25 ms delay is at least 12.5 ms after jitter, so two seconds allow at most 160 retries.
+    assert!((20..=170).contains(&asked), "{asked} attempts");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_keeper_of_a_link_ends_with_its_peer() {
+async fn link_task_ends_when_its_peer_is_dropped() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     bench.node(2, "c", None).await;
@@ -566,18 +567,18 @@ async fn the_keeper_of_a_link_ends_with_its_peer() {
     doors.keep(&[2]);
     assert!(doors.node_status(2, within).await.is_some());
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(!bench.presences[1].our_fault(&edge), "it is kept");
+    assert!(!bench.presences[1].our_fault(&edge), "the link should stay connected");
     doors.keep(&[]);
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(!doors.is_connected(2));
     assert!(
         bench.presences[1].our_fault(&edge),
-        "nobody keeps it or dials anew"
+        "the link should be closed and not redialed"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_removed_is_cut_off_and_refused() {
+async fn removed_node_is_disconnected_and_refused() {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
     let leader = bench.owner(true, None);
@@ -590,7 +591,7 @@ async fn a_node_that_is_removed_is_cut_off_and_refused() {
         let nodes = &mut Arc::make_mut(parts).nodes;
         nodes.get_mut(&NodeId(1)).unwrap().removed_wall_ms = Some(1);
     });
-    assert!(stream.down.recv().await.is_none(), "its streams end");
+    assert!(stream.down.recv().await.is_none(), "the removed node's streams should end");
     let refused = doors.call(mark()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     assert_eq!(leader.asked.load(Ordering::Relaxed), 1);

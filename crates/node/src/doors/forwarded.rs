@@ -1,7 +1,11 @@
-//! A stream whose owner is another node, pulled by whoever reads it.
-//! Promise: nothing is taken from the client while the owner has granted nothing or the connection has no
-//! room; the owner learns how the client's side ended and whose fault it was, however it ended.
-//! Not here: the connection (`conn`), the owner's end (`session`).
+//! The edge's end of a stream that is forwarded to another node. It is driven by the task that
+//! polls it.
+//!
+//! The stream applies backpressure: it reads nothing from the client while it has no credit or the
+//! connection's send queue is full. However the client's side ends, the leader is notified, along
+//! with whether the server or the client caused it.
+//!
+//! See `conn` for the connection and `session` for the leader's end.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,32 +21,32 @@ use tokio::sync::mpsc::error::TrySendError;
 use super::conn::Conn;
 use super::credit::{Credit, Read, Room};
 
-/// A stream over the hop.
+/// A client stream that is forwarded to the leader on another node.
 pub(super) struct Forwarded {
     pub(super) conn: Arc<Conn>,
     pub(super) call: u64,
-    /// What the owner grants.
+    /// Upstream credit granted by the leader.
     pub(super) credit: Arc<Credit>,
     pub(super) down: mailbox::Receiver<StreamDown>,
-    /// What was read of it and not granted yet.
+    /// Downstream messages that were read but not yet granted back to the leader.
     pub(super) read: Read,
     pub(super) client: Client,
-    /// A message for which the connection has no room yet.
+    /// A pending send that is waiting for space in the connection's queue.
     pub(super) sending: Option<BoxFuture<'static, ()>>,
 }
 
-/// The client's side of it.
+/// State of the client's side of a forwarded stream.
 pub(super) enum Client {
-    /// Nobody has joined it yet.
+    /// No client is attached yet.
     Awaited,
-    /// It may send.
+    /// The client is attached and can send requests.
     On(Ups),
-    /// It has ended, and the owner was told so.
+    /// The client's side has ended, and the leader has been notified.
     Over,
 }
 
 impl Forwarded {
-    /// The stream for whoever pulls.
+    /// Converts this into a stream that starts once the client's requests are attached.
     pub(super) fn opened(mut self) -> Opened {
         Opened::new(move |ups| {
             self.client = Client::On(ups);
@@ -59,8 +63,8 @@ impl Forwarded {
         }
     }
 
-    /// The client's next message. Without a grant, or while the connection has no room for the last one, it
-    /// is not read.
+    /// Polls the client's next message. The client is not read while there is no credit or the
+    /// previous message is still waiting for queue space.
     fn poll_up(&mut self, context: &mut Context<'_>) -> Poll<Option<StreamUp>> {
         if let Some(sending) = &mut self.sending {
             ready!(sending.poll_unpin(context));
@@ -75,7 +79,7 @@ impl Forwarded {
         }
     }
 
-    /// Sends a message as the connection has room.
+    /// Sends a message upstream, or holds it until the connection's queue has space.
     fn send(&mut self, message: StreamUp) {
         self.credit.spend(message.weight());
         let Some(up) = message.into_forward() else {
@@ -85,7 +89,8 @@ impl Forwarded {
             call: self.call,
             frame: Some(forward_request::Frame::Up(up)),
         };
-        // A connection that is gone ends the way down as well.
+        // A closed connection needs no handling here, because it also ends the downstream
+        // direction.
         if let Err(TrySendError::Full(frame)) = self.conn.out.try_send(frame) {
             let out = self.conn.out.clone();
             let sending = async move {
@@ -103,7 +108,7 @@ impl Forwarded {
     }
 }
 
-/// What comes down goes first. In one turn no more goes up than the owner has granted.
+/// Downstream messages take priority. One poll sends no more upstream than the leader has granted.
 impl Stream for Forwarded {
     type Item = StreamDown;
 
@@ -126,7 +131,8 @@ impl Stream for Forwarded {
 impl Drop for Forwarded {
     fn drop(&mut self) {
         let stop = match &self.client {
-            // Given up before anybody joined it: cut off by us, or it might have been.
+            // The stream was dropped before a client attached, which may have been the server's
+            // fault.
             Client::Awaited => Some(true),
             Client::On(ups) => Some(ups.our_fault()),
             Client::Over => None,

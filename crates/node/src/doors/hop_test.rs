@@ -1,4 +1,5 @@
-//! Claims about pressure over the hop: slow readers, slow owners, and everybody else.
+//! Tests for backpressure on forwarded streams: slow clients, slow leaders, and isolation between
+//! streams.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,18 +23,18 @@ use super::credit::WINDOW;
 use super::doors_test::{Bench, Client, MAIN, owned};
 use crate::refuse;
 
-/// Messages that wait at the owner of these tests, each way.
+/// Capacity of the test leader's queue in each direction, in messages.
 const OWN_BOUND: usize = 40;
-/// With the clock paused it passes when nobody has anything to do.
+/// With the clock paused, this delay elapses only once all tasks are idle.
 const QUIET: Duration = Duration::from_millis(1);
 
-/// The owner's ends of one stream.
+/// The leader's ends of one stream.
 struct Ends {
     down: mailbox::Sender<StreamDown>,
     ups: mailbox::Receiver<StreamUp>,
 }
 
-/// An owner that hands the ends of its streams to the test.
+/// A handler that passes the leader's ends of each stream to the test.
 struct Handing(mpsc::Sender<Ends>, Lane);
 
 #[async_trait::async_trait]
@@ -45,7 +46,7 @@ impl Door for Handing {
     async fn open(&self, _first: ForwardUp) -> Result<Opened, Refusal> {
         let (up, ups) = mailbox::bounded("test.up", OWN_BOUND);
         let (downs, down) = mailbox::bounded("test.down", OWN_BOUND);
-        // The first answer opens the stream.
+        // The first response opens the stream.
         assert!(downs.try_send(item(0)).is_ok());
         let ends = Ends { down: downs, ups };
         assert!(self.0.send(ends).await.is_ok());
@@ -69,7 +70,8 @@ impl Hop {
         Self { bench, edge, ends }
     }
 
-    /// A stream over the hop: the client's end, whose first answer was read, and the owner's.
+    /// Opens a forwarded stream and reads its first response. Returns the client's end and the
+    /// leader's ends.
     async fn stream(&mut self) -> (Client, Ends) {
         let request = Some(forward_up::Request::Attach(AttachRequest::default()));
         let first = ForwardUp {
@@ -132,8 +134,8 @@ fn sent(message: Option<StreamUp>) -> Option<usize> {
     }
 }
 
-/// Says numbered items until the owner's own bound refuses one although nobody has anything to do; how
-/// many were said.
+/// Sends numbered items until the leader's queue stays full with all tasks idle. Returns the number
+/// sent.
 async fn say_until_full(down: &mailbox::Sender<StreamDown>, make: fn(u64) -> StreamDown) -> u64 {
     for number in 1.. {
         let Err(SendError::Full(message)) = down.try_send(make(number)) else {
@@ -144,10 +146,10 @@ async fn say_until_full(down: &mailbox::Sender<StreamDown>, make: fn(u64) -> Str
             return number - 1;
         }
     }
-    unreachable!("numbers do not end")
+    unreachable!("the loop is unbounded")
 }
 
-/// Items and sends go through a stream both ways.
+/// Asserts that messages flow through the stream in both directions.
 async fn goes_on(stream: &mut Client, ends: &mut Ends) {
     for number in 1..=3 * u64::from(WINDOW.messages) {
         assert!(ends.down.try_send(item(number)).is_ok());
@@ -161,12 +163,12 @@ async fn goes_on(stream: &mut Client, ends: &mut Ends) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_never_reads_holds_a_window_at_its_edge_and_the_owners_bound_and_is_told_so_last() {
+async fn stalled_client_buffers_one_window_and_gets_the_slow_consumer_error_last() {
     let mut hop = Hop::new().await;
     let (mut stream, ends) = hop.stream().await;
     let (mut other, mut others) = hop.stream().await;
     let said = say_until_full(&ends.down, item).await;
-    // The first answer was read and its grant is still to come.
+    // The first response was read, but its credit has not been granted back yet.
     let at_edge = u64::from(WINDOW.messages) - 1;
     assert_eq!(said, at_edge + OWN_BOUND as u64);
     goes_on(&mut other, &mut others).await;
@@ -187,7 +189,7 @@ async fn who_never_reads_holds_a_window_at_its_edge_and_the_owners_bound_and_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_messages_that_nobody_reads_are_bounded_by_their_bytes() {
+async fn unread_large_messages_are_bounded_by_the_byte_window() {
     fn large(sequence: u64) -> StreamDown {
         let mut item = Item {
             sequence,
@@ -209,7 +211,7 @@ async fn large_messages_that_nobody_reads_are_bounded_by_their_bytes() {
     assert_eq!(
         said,
         5 + OWN_BOUND as u64,
-        "256 KiB, the message that filled them, and what waits at the owner"
+        "expected 256 KiB, the message that crossed that limit, and the leader's queue"
     );
     for number in 1..=said {
         let heard = timeout(QUIET, stream.down.recv()).await.unwrap();
@@ -218,11 +220,11 @@ async fn large_messages_that_nobody_reads_are_bounded_by_their_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_owner_that_is_slow_makes_the_client_wait_and_gets_everything_in_order() {
+async fn slow_leader_blocks_the_client_and_receives_everything_in_order() {
     let mut hop = Hop::new().await;
     let (stream, mut ends) = hop.stream().await;
     let (mut other, mut others) = hop.stream().await;
-    // The window, and one that the client's connection holds.
+    // One full window, plus one message buffered by the client's connection.
     let on_the_way = usize::try_from(WINDOW.messages).unwrap() + 1;
     for number in 0..on_the_way {
         timeout(QUIET, stream.up.send(send(number)))
@@ -231,7 +233,7 @@ async fn an_owner_that_is_slow_makes_the_client_wait_and_gets_everything_in_orde
             .unwrap();
     }
     let one_more = timeout(QUIET, stream.up.send(send(on_the_way))).await;
-    assert!(one_more.is_err(), "the client waits");
+    assert!(one_more.is_err(), "the client should be blocked");
     assert_eq!(ends.ups.len(), OWN_BOUND);
     goes_on(&mut other, &mut others).await;
     let total = 3 * on_the_way;
@@ -254,20 +256,20 @@ async fn an_owner_that_is_slow_makes_the_client_wait_and_gets_everything_in_orde
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_leaves_a_full_stream_frees_it_at_its_owner() {
+async fn dropping_a_full_stream_frees_it_at_the_leader() {
     let mut hop = Hop::new().await;
     let (stream, mut ends) = hop.stream().await;
     say_until_full(&ends.down, item).await;
     drop(stream);
     sleep(QUIET).await;
     let taken = ends.down.try_send(item(0));
-    assert!(taken.is_ok(), "what nobody reads is dropped, not kept");
+    assert!(taken.is_ok(), "messages without a reader should be dropped");
     let stop = timeout(QUIET, ends.ups.recv()).await.unwrap();
     assert!(matches!(stop, Some(StreamUp::Stop { our_fault: false })));
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_opening_that_is_given_up_ends_at_its_owner_and_is_our_fault() {
+async fn abandoned_open_ends_at_the_leader_as_a_server_fault() {
     let mut hop = Hop::new().await;
     let first = ForwardUp {
         group: MAIN,
@@ -283,7 +285,7 @@ async fn an_opening_that_is_given_up_ends_at_its_owner_and_is_our_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_before_its_edge_went_reaches_an_owner_that_is_behind() {
+async fn messages_sent_before_a_disconnect_reach_a_slow_leader() {
     let mut hop = Hop::new().await;
     let (mut stream, mut ends) = hop.stream().await;
     for number in 0..2 * OWN_BOUND {
@@ -291,7 +293,7 @@ async fn what_was_sent_before_its_edge_went_reaches_an_owner_that_is_behind() {
     }
     sleep(QUIET).await;
     hop.bench.servers[1].cut();
-    assert!(stream.down.recv().await.is_none(), "the path broke");
+    assert!(stream.down.recv().await.is_none(), "the stream should end when the connection breaks");
     for number in 0..2 * OWN_BOUND {
         let heard = timeout(QUIET, ends.ups.recv()).await.unwrap();
         assert_eq!(sent(heard), Some(number));
@@ -301,7 +303,7 @@ async fn what_was_sent_before_its_edge_went_reaches_an_owner_that_is_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_asked_of_a_node_itself_is_done_there_and_its_refusal_comes_back() {
+async fn node_admin_call_runs_on_the_target_node_and_returns_its_refusal() {
     let hop = Hop::new().await;
     let wait = Duration::from_secs(2);
     let act = |node, request| hop.edge.node_act(node, request, wait);
@@ -314,7 +316,7 @@ async fn what_is_asked_of_a_node_itself_is_done_there_and_its_refusal_comes_back
     let set = forward_call::Request::SetLogLevel(SetLogLevelRequest::default());
     let refused = act(2, set).await.unwrap().unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-    // Nobody listens there.
+    // Node 3 is not listening.
     let start = Instant::now();
     assert!(act(3, reload).await.is_none());
     assert_eq!(start.elapsed(), Duration::from_secs(1));

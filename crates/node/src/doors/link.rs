@@ -1,7 +1,9 @@
-//! The kept connection from this node's edge to one peer.
-//! Promise: it is dialled anew with a jittered pause until it is dropped or the node stops; nothing
-//! is carried before both sides have said who they are.
-//! Not here: what is carried (`conn`), the other end (`serve`).
+//! Maintains a persistent forwarding connection from this node's edge to one peer.
+//!
+//! The link reconnects with jittered backoff until it is dropped or the node stops. It carries no
+//! traffic until both sides have identified themselves in the handshake.
+//!
+//! See `conn` for multiplexing and `serve` for the server side.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,30 +25,32 @@ use super::conn::Conn;
 use super::credit::WINDOW;
 use super::detour::Detour;
 
-/// Frames that wait for the connection; full means that senders wait.
+/// Capacity of the connection's send queue, in frames. Senders wait when it is full.
 const OUT_FRAMES_MAX: usize = 4_096;
-/// The largest frame: an answer of the API is at most 16 MiB.
+/// Maximum frame size. An API response is at most 16 MiB.
 pub(super) const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024;
-/// Bytes on the way in one connection: a busy edge on a link of 250 ms.
+/// HTTP/2 flow-control window of a connection, sized for a busy edge at a round-trip time of 250
+/// ms.
 pub(super) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Dialling, and then hello: each needs a round trip of at most 250 ms, or another one where something was lost.
+/// Timeout for dialing, and separately for the handshake. Each takes one round trip of up to 250
+/// ms, or another after packet loss.
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
-/// From the beginning of an attempt that failed to the next one.
+/// Initial reconnect backoff, measured from the start of the failed attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The same after many failed attempts in a row: a peer that restarts should be found soon.
+/// Maximum reconnect backoff. It is short so that a restarted peer is found quickly.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// Who speaks.
+/// The identity that this node presents in the handshake.
 #[derive(Debug, Clone)]
 pub(crate) struct Speaker {
     pub(crate) cluster_id: String,
     pub(crate) node_id: u64,
 }
 
-/// Keeps one peer connected.
+/// Handle to the task that keeps one peer connected.
 pub(super) struct Link {
     state: watch::Receiver<Option<Arc<Conn>>>,
-    /// Another way, while it is not.
+    /// The relay to use while the peer is disconnected.
     pub(super) detour: Arc<Detour>,
 }
 
@@ -72,7 +76,7 @@ impl Link {
             tokio::select! {
                 biased;
                 () = stop.stopped() => {}
-                // The link and everybody who waited for it are gone.
+                // The link and all of its subscribers were dropped.
                 () = keeper.says.closed() => {}
                 () = keeper.keep() => {}
             }
@@ -84,12 +88,12 @@ impl Link {
         Self { state, detour }
     }
 
-    /// The open connection, if there is one.
+    /// Returns the open connection, if there is one.
     pub(super) fn conn(&self) -> Option<Arc<Conn>> {
         self.state.borrow().clone().filter(|conn| !conn.is_closed())
     }
 
-    /// Follows whether the peer is connected.
+    /// Subscribes to changes of the connection state.
     pub(super) fn state(&self) -> watch::Receiver<Option<Arc<Conn>>> {
         self.state.clone()
     }
@@ -107,7 +111,7 @@ struct Keeper {
 struct Opened {
     out: mpsc::Sender<ForwardRequest>,
     incoming: Streaming<ForwardResponse>,
-    /// What the peer takes of each stream.
+    /// The peer's receive window for each stream.
     window: ForwardWindow,
 }
 
@@ -125,19 +129,20 @@ impl Keeper {
                 }
                 Err(reason) => self.tell_once(&mut told, reason),
             }
-            // Whoever was silent was waited for longer than that, and may be back at any moment.
+            // Measure from the start of the attempt. A timeout has already taken longer than the
+            // backoff, and the peer may be back at any moment.
             sleep_until(began + self.env.random.jitter(pause, 0.5)).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 
-    /// Logs a failure when it is another one than the last.
+    /// Logs a connection failure unless it has the same reason as the previous one.
     fn tell_once(&self, told: &mut Option<String>, reason: String) {
         if told.as_ref() != Some(&reason) {
             tracing::warn!(
                 peer = self.peer,
                 reason,
-                "the forward connection to a peer is down"
+                "forwarding connection to a peer is down"
             );
             *told = Some(reason);
         }
@@ -147,12 +152,13 @@ impl Keeper {
         let address = self
             .directory
             .address(self.peer)
-            .ok_or("no address is known")?;
+            .ok_or("the peer's address is unknown")?;
         let dialling = Purpose::Forwarding.reach(&*self.env.network, &address, DIAL_DEADLINE);
         let conn = dialling.await.map_err(|error| error.to_string())?;
-        // A link that is mended late in the dialling leaves all of this time for the greeting.
+        // Use a fresh timeout, so that the handshake has its full time even if the network
+        // recovered late in the dial.
         let greeting = timeout(DIAL_DEADLINE, self.greet(conn)).await;
-        greeting.unwrap_or_else(|_| Err("no greeting in time".to_owned()))
+        greeting.unwrap_or_else(|_| Err("the handshake timed out".to_owned()))
     }
 
     async fn greet(&self, conn: BoxConn) -> Result<Opened, String> {
@@ -178,7 +184,7 @@ impl Keeper {
                 if hello.from_node == self.peer && hello.cluster_id == self.speaker.cluster_id =>
             {
                 let window = hello.window;
-                let window = window.ok_or("it did not say how much of a stream it takes")?;
+                let window = window.ok_or("the peer's handshake has no flow-control window")?;
                 Ok(Opened {
                     out,
                     incoming,
@@ -186,10 +192,10 @@ impl Keeper {
                 })
             }
             Some(forward_response::Frame::Hello(hello)) => Err(format!(
-                "it answered as node {} of cluster {}",
+                "the peer identified itself as node {} of cluster {}",
                 hello.from_node, hello.cluster_id
             )),
-            _ => Err("it did not say who it is".to_owned()),
+            _ => Err("the peer did not send a handshake".to_owned()),
         }
     }
 
@@ -206,7 +212,7 @@ impl Keeper {
         }
     }
 
-    /// Delivers answers until the connection ends.
+    /// Publishes the connection and dispatches its responses until it closes.
     async fn serve(&self, opened: Opened) {
         let conn = Conn::new(opened.out, opened.window);
         self.says.send_replace(Some(Arc::clone(&conn)));
@@ -228,7 +234,7 @@ async fn receive(conn: &Conn, mut incoming: Streaming<ForwardResponse>) {
     }
 }
 
-/// How HTTP/2 is spoken between edges.
+/// Returns the HTTP/2 settings for forwarding connections.
 fn endpoint() -> Endpoint {
     Endpoint::from_static("http://peer")
         .http2_keep_alive_interval(raft::KEEPALIVE_EVERY)
@@ -238,7 +244,7 @@ fn endpoint() -> Endpoint {
         .initial_connection_window_size(WINDOW_BYTES)
 }
 
-/// An HTTP/2 connection of its own to another node's services of the lane `edge`.
+/// Opens a dedicated HTTP/2 connection to the services that run on another node's `edge` executor.
 pub(crate) async fn channel(
     network: Arc<dyn Network>,
     address: String,
@@ -246,7 +252,8 @@ pub(crate) async fn channel(
     connect(network, address, Some(Purpose::Forwarding)).await
 }
 
-/// An HTTP/2 connection; a client's says no purpose.
+/// Opens an HTTP/2 connection. Node-to-node connections send a preamble with their `purpose`, and
+/// client connections pass `None`.
 pub(crate) async fn connect(
     network: Arc<dyn Network>,
     address: String,
@@ -267,7 +274,7 @@ pub(crate) async fn connect(
         .await
 }
 
-/// The innermost reason; tonic's own text says only "transport error".
+/// Returns the message of the innermost error. Tonic's own message is only "transport error".
 pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
@@ -284,7 +291,7 @@ mod tests {
     use crate::doors::doors_test::Bench;
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_was_silent_is_connected_again_soon_after_it_is_back() {
+    async fn link_reconnects_soon_after_a_partition_heals() {
         let mut bench = Bench::new();
         let network = MemoryNetwork::default();
         bench.env.network = Arc::new(network.clone());

@@ -1,4 +1,4 @@
-//! Claims about which member of a group is asked where no leader is known, and for how long.
+//! Tests for which group member is tried, and for how long, when no leader is known.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use super::doors_test::{Bench, attach, mark};
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_knows_no_leader_is_not_asked_for_ever() {
+async fn member_without_a_leader_hint_is_not_retried_forever() {
     let mut bench = Bench::new();
-    // The first one's log has failed: it answers, and knows nobody.
+    // The first member's log has failed. It still responds but knows of no leader.
     let (sick, leader) = (bench.owner(false, None), bench.owner(true, None));
     let doors = bench.node(1, "c", None).await;
     bench.node(2, "c", Some(sick)).await;
@@ -22,7 +22,7 @@ async fn a_member_that_knows_no_leader_is_not_asked_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_waits_for_a_leader_only_where_a_majority_is_within_reach() {
+async fn stream_waits_for_a_leader_only_if_a_majority_is_reachable() {
     let mut bench = Bench::new();
     let follower = bench.owner(false, None);
     let doors = bench.node(1, "c", Some(follower.clone())).await;

@@ -1,8 +1,13 @@
-//! The node's way to the owner of every group: local, or one hop over a kept stream.
-//! Promise: a call is tried again only while it was certainly not done and its deadline lasts; whoever gets a forwarded call looks
-//! for no leader.
-//! Not here: judging calls (`api::owner`, `control`), the other end of the hop (`serve`), a second hop where the first one is down
-//! (`detour`).
+//! Forwards client requests to the leader of the target Raft group, either locally or over one
+//! network hop.
+//!
+//! A call is retried only if it was definitely not executed and its deadline has not passed. A node
+//! that receives a forwarded call does not forward it to another leader.
+//!
+//! The `route` module tracks leaders. The `link` and `conn` modules maintain one multiplexed
+//! connection per peer, with `flow_control` for each stream. The `serve` and `session` modules are
+//! the receiving side, and `relay` routes through a third node when a link is down. The leader
+//! handlers in `api` and `control-plane` execute the calls.
 
 mod conn;
 mod credit;
@@ -53,26 +58,32 @@ use self::route::{Route, Routes};
 use crate::control::StateWatch;
 use crate::refuse;
 
-/// No call waits longer.
+/// Maximum time that a call can take.
 const CALL_DEADLINE_MAX: Duration = Duration::from_secs(10);
-/// A stream that found no owner by then is refused.
+/// Time after which opening a stream is refused if no leader was found.
 const OPEN_DEADLINE: Duration = Duration::from_secs(10);
-/// A node that follows the control group hears of a new cell within this.
+/// Time within which a node that follows the control group learns about a new cell.
 pub(crate) const CELL_NEWS_WAIT: Duration = Duration::from_secs(1);
-/// A node that is there is connected already; one that has just come back is so within this.
+/// How long to wait for a connection to a node. A healthy node is already connected, and one that
+/// has just restarted connects within this time.
 const NODE_CONN_WAIT: Duration = Duration::from_secs(1);
-/// What a node has answered arrives within this, from the other end of the world too. Later a node that leads no more is
-/// waited for no longer: it may be dead, and its connection shows that later than its successor is known.
+/// How long to keep waiting for a former leader's response after a new leader is known.
+///
+/// A response that was already sent arrives within this time, even from the other side of the
+/// world. The former leader may be dead, and its connection takes longer to fail than the election
+/// takes.
 const ANSWER_TRAVELS: Duration = Duration::from_millis(300);
-/// Pause before a call is tried again when nothing new was heard: a tenth of an election.
+/// Delay before retrying a call when there is no new leader information. It is a tenth of the time
+/// that an election takes.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
-/// Spread of that pause.
+/// Jitter applied to the retry delay, as a fraction of it.
 const RETRY_SPREAD: f64 = 0.5;
-/// What another attempt needs: the longest pause before it, and the wait for a connection. A call that
-/// nobody did says so before its deadline; at the deadline its outcome would be called unknown.
+/// Minimum time that another attempt needs: the longest retry delay plus the wait for a connection.
+/// With less time left, the call is refused as not executed, because at the deadline its outcome
+/// would be reported as unknown.
 const RETRY_NEEDS: Duration = RETRY_PAUSE.saturating_mul(3);
 
-/// Finds the owner of a group. Cheap to clone.
+/// Forwards calls and streams to the leader of a Raft group. Cheap to clone.
 #[derive(Clone)]
 pub struct Doors {
     shared: Arc<Shared>,
@@ -88,7 +99,7 @@ struct Shared {
     links: Mutex<BTreeMap<u64, Arc<Link>>>,
 }
 
-/// What doors are made of.
+/// Dependencies of a `Forwarder`.
 pub(crate) struct DoorsParts {
     pub(crate) env: Env,
     pub(crate) speaker: Speaker,
@@ -115,7 +126,8 @@ impl Doors {
         }
     }
 
-    /// Serves a group from here whenever this node leads it.
+    /// Registers the local handler of a group, which serves requests whenever this node is the
+    /// leader.
     pub(crate) fn serve(
         &self,
         group: u32,
@@ -126,13 +138,13 @@ impl Doors {
         self.shared.routes.follow(group, leadership);
     }
 
-    /// Serves a group no more.
+    /// Unregisters the local handler of a group.
     pub(crate) fn leave(&self, group: u32) {
         self.shared.owners.write().remove(&group);
         self.shared.routes.leave(group);
     }
 
-    /// Keeps a connection to each of `peers` and to nobody else.
+    /// Maintains a connection to each of `peers` and drops all other links.
     pub(crate) fn keep(&self, peers: &[u64]) {
         let mut links = self.shared.links.lock();
         links.retain(|peer, _| peers.contains(peer));
@@ -157,23 +169,24 @@ impl Doors {
         Arc::clone(link)
     }
 
-    /// Forgets owners and connections, so that nothing keeps what they hold.
+    /// Drops all handlers and links to release the resources that they hold.
     pub(crate) fn close(&self) {
         self.shared.owners.write().clear();
         self.shared.links.lock().clear();
     }
 
-    /// Whether the edge of `peer` can be reached from here.
+    /// Returns true if this node has a forwarding connection to `peer`.
     pub(crate) fn is_connected(&self, peer: u64) -> bool {
         self.open_conn(peer).is_some()
     }
 
-    /// The connection to a peer, if there is one; none is begun.
+    /// Returns the open connection to a peer, if there is one. Does not dial.
     fn open_conn(&self, peer: u64) -> Option<Arc<Conn>> {
         self.shared.links.lock().get(&peer)?.conn()
     }
 
-    /// Whether a majority of a cell's replicas is here and at the nodes that this one is connected to: then one of them may lead.
+    /// Returns true if a majority of a cell's voters are local or on connected nodes, so that one
+    /// of them could be the leader.
     pub(crate) fn reaches_majority(&self, id: CellId, cell: &Cell) -> bool {
         let is_here = self.local(id.0).is_some();
         let is_there = |node: &NodeId| match *node == self.own_edge() {
@@ -183,8 +196,8 @@ impl Doors {
         cell.voters().filter(is_there).count() > cell.voters().count() / 2
     }
 
-    /// Whether the way to a cell has been looked for long enough to know that this node is cut off from it: its clients are
-    /// better off at another one than waiting here for a leader.
+    /// Returns true if this node has tried long enough to conclude that it is partitioned from a
+    /// cell. Its clients should then try another node instead of waiting here for a leader.
     fn is_cut_off(&self, group: u32, tries: &Tries) -> bool {
         let (parts, id) = (self.shared.routes.parts(), CellId(group));
         let cell = parts.cells.get(&id);
@@ -192,7 +205,7 @@ impl Doors {
             && cell.is_some_and(|cell| !self.reaches_majority(id, cell))
     }
 
-    /// The nodes whose edges can be reached from here.
+    /// Returns the IDs of the nodes that this node has a forwarding connection to.
     pub(crate) fn connected(&self) -> Vec<u64> {
         let links = self.shared.links.lock();
         let there = links.iter().filter(|(_, link)| link.conn().is_some());
@@ -203,12 +216,12 @@ impl Doors {
         NodeId(self.shared.speaker.node_id)
     }
 
-    /// The owner of a group on this node, whether or not it leads.
+    /// Returns the local handler of a group, whether or not this node is the leader.
     fn local(&self, group: u32) -> Option<Arc<dyn Door>> {
         self.shared.owners.read().get(&group).cloned()
     }
 
-    /// A call that came through `edge`: answered here or not at all.
+    /// Handles a call from `edge` locally, without forwarding it.
     pub(crate) async fn call_here(&self, edge: NodeId, mut call: ForwardCall) -> CallAnswer {
         self.shared.routes.check(call.group)?;
         call.edge = edge.0;
@@ -218,7 +231,7 @@ impl Doors {
         }
     }
 
-    /// A stream that came through `edge`: served here or not at all.
+    /// Opens a stream from `edge` locally, without forwarding it.
     pub(crate) async fn open_here(
         &self,
         edge: NodeId,
@@ -232,7 +245,7 @@ impl Doors {
         }
     }
 
-    /// The connection to a peer; waits for one until `deadline`.
+    /// Returns the connection to a peer, waiting for one until `deadline`.
     async fn conn(&self, peer: u64, deadline: Instant) -> Option<Arc<Conn>> {
         let link = self.link(peer);
         if let Some(conn) = link.conn() {
@@ -273,7 +286,8 @@ impl Doors {
         way.gave(as_answer(answered, reads))
     }
 
-    /// Resolves when another node than `peer` has led a group for so long that no answer of `peer` is on its way.
+    /// Resolves once a node other than `peer` has led the group for so long that no response from
+    /// `peer` can still be in flight.
     async fn succeeded(&self, group: u32, peer: u64) {
         loop {
             self.shared.routes.led_by_another(group, peer).await;
@@ -322,16 +336,18 @@ impl Doors {
         Ok(way.carries(way.gave(opened)?.opened()))
     }
 
-    /// Whether a client has named a cell that does not exist. A new cell is known everywhere soon
-    /// after its birth, so that is waited for; a node that is behind, as one that has just joined, cannot tell.
+    /// Returns true if the client requested a cell that does not exist.
+    ///
+    /// This allows some time for a new cell to become known on every node. A node with stale
+    /// control state, such as one that has just joined, cannot tell and returns false.
     fn names_no_cell(&self, group: u32, refusal: &Refusal, tries: &Tries) -> bool {
         refusal.reason() == ErrorReason::ClusterForming
             && tries.began.elapsed() >= CELL_NEWS_WAIT
             && self.shared.routes.is_unknown_cell(group)
     }
 
-    /// Waits for news about the leader of `group`, or a short pause. `false` when the deadline
-    /// leaves no time for another attempt.
+    /// Updates the leader hints from a refusal, and waits for a leader change or a short delay.
+    /// Returns false if the deadline leaves no time for another attempt.
     async fn again(
         &self,
         (group, asked): (u32, Route),
@@ -340,7 +356,8 @@ impl Doors {
     ) -> bool {
         let hinted = refuse::leader_of(refusal);
         match (asked, hinted) {
-            // It leads no more, or is sick, and knows nobody: another member may.
+            // The peer is no longer the leader or is unhealthy, and it has no hint. Try another
+            // member.
             (Route::Peer(peer), None) => self.shared.routes.forget(group, peer),
             (Route::Peer(peer), Some(leader)) if leader != peer => {
                 self.shared.routes.has_passed_on(group, peer);
@@ -408,12 +425,13 @@ impl Door for Doors {
     }
 }
 
-/// The attempts at one call or stream.
+/// Retry state of one call or stream.
 struct Tries {
     began: Instant,
     deadline: Instant,
-    /// A hint was followed without a pause. Two nodes that name each other, as around an election,
-    /// would else be asked in a circle as fast as they answer.
+    /// True once a leader hint has been followed without a delay. Later hints are delayed, because
+    /// two nodes that point to each other during an election would otherwise cause a tight retry
+    /// loop.
     hint_followed: bool,
 }
 
@@ -427,7 +445,8 @@ impl Tries {
     }
 }
 
-/// How long a call may take; 0 asks for the most.
+/// Returns the timeout of a call, capped at `CALL_DEADLINE_MAX`. A `deadline_ms` of 0 selects the
+/// maximum.
 pub(crate) fn patience(call: &ForwardCall) -> Duration {
     match call.deadline_ms {
         0 => CALL_DEADLINE_MAX,
@@ -435,7 +454,8 @@ pub(crate) fn patience(call: &ForwardCall) -> Duration {
     }
 }
 
-/// Whether a planted bug has the replica here answer, whoever leads.
+/// Returns true if an active mutant makes the local replica answer the call, even when it is not
+/// the leader.
 fn is_answered_here(call: &ForwardCall) -> bool {
     let request = call.request.as_ref();
     let is_list = matches!(request, Some(forward_call::Request::ListConversations(_)));
@@ -443,7 +463,7 @@ fn is_answered_here(call: &ForwardCall) -> bool {
         || (planted(Mutant::ReadAtFollower) && request.is_some_and(is_read))
 }
 
-/// Whether the call was certainly not done and another node may do it.
+/// Returns true if the call was definitely not executed, so that it can be retried on another node.
 fn may_try_again(refusal: &Refusal) -> bool {
     matches!(
         refusal.reason(),
@@ -451,24 +471,25 @@ fn may_try_again(refusal: &Refusal) -> bool {
     )
 }
 
-/// Whether a call changes nothing.
+/// Returns true if the call is read-only.
 fn reads(call: &ForwardCall) -> bool {
     call.request.as_ref().is_some_and(is_read)
 }
 
-/// What a caller is told of a call that was given to a connection.
+/// Maps the outcome of a call on a connection to the result that the caller sees.
 fn as_answer(answered: Result<Result<CallAnswer, CallEnd>, Elapsed>, reads: bool) -> CallAnswer {
     match answered {
         Ok(Ok(answer)) => answer,
         Ok(Err(CallEnd::NotSent(refusal))) => Err(refusal),
-        // A read that got lost can be asked again; anything else may have been done.
+        // A lost read is safe to retry. Any other call may have been executed.
         Ok(Err(CallEnd::Broken)) if reads => Err(refuse::not_leader(None)),
         Err(_) if reads => Err(refuse::no_answer()),
         Ok(Err(CallEnd::Broken)) | Err(_) => Err(refuse::outcome_unknown()),
     }
 }
 
-/// What a call is told that has no answer by its deadline: a read can be asked again.
+/// Returns the refusal for a call that timed out: a retryable error for a read, and an unknown
+/// outcome otherwise.
 pub(super) fn late(call: &ForwardCall) -> Refusal {
     match reads(call) {
         true => refuse::no_answer(),

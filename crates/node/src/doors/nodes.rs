@@ -1,6 +1,8 @@
-//! Questions to one node, whether or not it leads anything.
-//! Promise: each is asked once, over the connection to that node and no other way, and waited for no longer than it says.
-//! Not here: the way to a group's leader (`mod`), the answers (`serve`).
+//! RPCs to a specific node, regardless of which groups it leads.
+//!
+//! Each request is sent once over the direct connection, with no retry or relay, and has an
+//! explicit timeout. Forwarding to a group's leader is in the parent module, and the handlers are
+//! in `serve`.
 
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ use super::{Doors, NODE_CONN_WAIT, late, millis};
 use crate::refuse;
 
 impl Doors {
-    /// Asks one node for its own account, waiting no longer than `within`.
+    /// Fetches a node's own status, with `within` as the timeout.
     pub(crate) async fn node_status(
         &self,
         node: u64,
@@ -31,7 +33,8 @@ impl Doors {
         }
     }
 
-    /// Asks one node for the counters of its replica of a cell, waiting no longer than `within`.
+    /// Fetches the real-time statistics of a node's replica of a cell, with `within` as the
+    /// timeout.
     pub(crate) async fn floor_view(
         &self,
         node: u64,
@@ -47,7 +50,8 @@ impl Doors {
         }
     }
 
-    /// Asks one node what its replica of a cell has at a log index, waiting no longer than `within`.
+    /// Fetches the hashes that a node's replica of a cell has at a log index, with `within` as the
+    /// timeout.
     pub(crate) async fn cell_mark(
         &self,
         node: u64,
@@ -62,8 +66,8 @@ impl Doors {
         }
     }
 
-    /// Asks one node to do something with itself; `None` when there is no way to it, so that certainly
-    /// nothing was done.
+    /// Sends an admin request to a node. Returns `None` if the request could not be sent and so was
+    /// definitely not executed.
     pub(crate) async fn node_act(
         &self,
         node: u64,
@@ -85,7 +89,7 @@ impl Doors {
         }
     }
 
-    /// Has one node prove its replica of a cell, or asks how far that is.
+    /// Starts verification of a node's replica of a cell, or polls its progress.
     pub(crate) async fn prove(
         &self,
         node: u64,
@@ -97,7 +101,7 @@ impl Doors {
         self.ask_node(node, cell, request, within).await
     }
 
-    /// Asks one node, as the leader of a cell's log, to write that an entry is passed over.
+    /// Requests that a node, as the cell's Raft leader, append a skip marker for a log entry.
     pub(crate) async fn skip_word(
         &self,
         node: u64,
@@ -110,7 +114,7 @@ impl Doors {
         answer.unwrap_or_else(|| Err(refuse::outcome_unknown()))
     }
 
-    /// Asks one node about itself; `None` when it does not answer in time or has nothing to say.
+    /// Sends a request to a node. Returns `None` if the call times out, fails or is refused.
     pub(crate) async fn ask_node(
         &self,
         node: u64,
@@ -121,7 +125,8 @@ impl Doors {
         self.ask(node, group, request, within).await?.ok()
     }
 
-    /// Asks one node; `None` when it does not answer in time.
+    /// Sends a request to a node and returns its response or refusal. Returns `None` if no response
+    /// arrives in time.
     async fn ask(
         &self,
         node: u64,

@@ -1,6 +1,7 @@
-//! Which edges are connected to this node.
-//! Promise: one function, `our_fault`, decides whether a silent client may be silent because of us.
-//! Not here: what follows from it (`conversation`).
+//! Tracks which edges have a forwarding connection to this node.
+//!
+//! One function, `is_server_fault`, decides whether a client's silence could be caused by an outage
+//! in the cluster. The `actors` crate acts on the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use domain::ids::{NodeId, SiteId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Without a connection for this long, an edge's clients are silent by our fault.
+/// Time that an edge must be disconnected before its clients' silence counts as a server fault.
 const OUR_FAULT_AFTER: Duration = Duration::from_secs(2);
 
-/// Connections from the edges of other nodes. Cheap to clone.
+/// Tracks inbound connections from the edges of other nodes. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Presence {
     inner: Arc<Inner>,
@@ -22,13 +23,13 @@ pub(crate) struct Presence {
 
 struct Inner {
     own: Place,
-    /// One entry for each node that was ever connected or asked about.
+    /// One entry for each node that has ever connected or been queried.
     edges: Mutex<BTreeMap<NodeId, Seen>>,
-    /// Since when sites have been asked about of which no edge was ever connected.
+    /// Time of the first query for each site from which no edge has ever connected.
     unseen: Mutex<BTreeMap<SiteId, Instant>>,
 }
 
-/// A node and where it stands.
+/// A node and the site that it runs in.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     pub(crate) node: NodeId,
@@ -36,7 +37,7 @@ pub(crate) struct Place {
 }
 
 struct Seen {
-    /// `None` until it first connects.
+    /// The edge's site, or `None` until it first connects.
     site: Option<SiteId>,
     open: u32,
     last: Instant,
@@ -67,7 +68,7 @@ impl Presence {
         }
     }
 
-    /// Notes a connection from an edge until the returned mark is dropped.
+    /// Registers a connection from an edge until the returned guard is dropped.
     pub(crate) fn connected(&self, edge: &Place) -> Mark {
         let mut edges = self.inner.edges.lock();
         let seen = edges.entry(edge.node).or_insert_with(Seen::never);
@@ -79,8 +80,8 @@ impl Presence {
         }
     }
 
-    /// Whether this node has had no connection to the client's edge for two seconds. What was
-    /// never seen counts from the first question on.
+    /// Returns true if this node has had no connection from the client's edge for two seconds. For
+    /// an edge that has never connected, the time counts from the first query.
     pub(crate) fn our_fault(&self, edge: &Edge) -> bool {
         match edge {
             Edge::Node(node) => self.is_lost(*node),
@@ -113,7 +114,7 @@ impl Presence {
     }
 }
 
-/// A connection that is open.
+/// Guard that keeps an edge's connection registered until it is dropped.
 pub(crate) struct Mark {
     presence: Presence,
     node: NodeId,
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_edge_without_a_connection_for_two_seconds_is_our_fault() {
+    async fn edge_disconnected_for_two_seconds_is_a_server_fault() {
         let presence = presence();
         let first = presence.connected(&place(2, "sha"));
         let second = presence.connected(&place(2, "sha"));
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_edge_is_lost_even_where_another_one_of_its_site_is_connected() {
+    async fn edge_is_lost_even_if_another_edge_in_its_site_is_connected() {
         let presence = presence();
         drop(presence.connected(&place(2, "sha")));
         let other = presence.connected(&place(3, "sha"));
@@ -179,7 +180,7 @@ mod tests {
         assert!(!presence.our_fault(&node(3)));
         assert!(
             !presence.our_fault(&any_of("sha")),
-            "a client whose edge is unknown may come back through the other"
+            "a client with an unknown edge can reconnect through the other edge"
         );
         drop(other);
         tokio::time::advance(Duration::from_secs(2)).await;
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_own_edge_is_never_cut_off_and_another_of_the_own_site_may_be() {
+    async fn local_edge_is_never_lost_but_another_in_the_same_site_can_be() {
         let presence = presence();
         drop(presence.connected(&place(4, "fra")));
         tokio::time::advance(Duration::from_secs(60)).await;
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_never_seen_counts_from_the_first_question() {
+    async fn never_connected_edge_is_timed_from_the_first_query() {
         let presence = presence();
         tokio::time::advance(Duration::from_secs(60)).await;
         assert!(!presence.our_fault(&node(5)));

@@ -1,7 +1,8 @@
-//! Where the leader of a group is believed to be.
-//! Promise: what the local replica knows comes first, unless its leader has named a successor; a hint is believed until it is
-//! disproved.
-//! Not here: asking (`mod`).
+//! Tracks the presumed leader of each Raft group.
+//!
+//! The local replica's view takes precedence, unless the leader that it names has pointed to a
+//! successor. A leader hint is used until it turns out to be wrong. The parent module sends the
+//! requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +19,19 @@ use tokio::sync::watch;
 use crate::control::StateWatch;
 use crate::refuse;
 
-/// Where to ask next.
+/// Where to send the next attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
-    /// This node leads, or may.
+    /// This node is, or may be, the leader.
     Here,
-    /// That node leads, or may know who does.
+    /// This peer is the leader or may know which node is.
     Peer(u64),
-    /// No node is known that could be asked.
+    /// No candidate node is known.
     Nowhere,
 }
 
-/// Whether the control replica here was told lately what is committed, and has applied it.
+/// Callback that returns true if the local control replica has recently learned the commit index
+/// and has applied the log up to it.
 pub(crate) type IsCurrent = Box<dyn Fn() -> bool + Send + Sync>;
 
 pub(super) struct Routes {
@@ -40,13 +42,15 @@ pub(super) struct Routes {
     hints: Mutex<BTreeMap<u32, Hint>>,
 }
 
-/// What is believed of a group that has no replica here, or none that knows its leader.
+/// Cached leader information for a group that has no local replica, or whose local replica knows of
+/// no leader.
 #[derive(Clone, Copy, Default)]
 struct Hint {
     leader: Option<u64>,
-    /// Counts the members that were asked in vain.
+    /// Number of members tried without success. Selects the next member in round-robin order.
     turn: usize,
-    /// A term whose leader has named another one. A replica that is cut off from both goes on naming the first.
+    /// A term whose leader has pointed to a successor. A local replica that is partitioned from
+    /// both nodes keeps reporting the old leader for this term.
     over: Option<u64>,
 }
 
@@ -61,50 +65,54 @@ impl Routes {
         }
     }
 
-    /// The control state as this node knows it.
+    /// Returns this node's latest copy of the control state.
     pub(super) fn parts(&self) -> Arc<ControlParts> {
         self.control.latest()
     }
 
-    /// Takes a local replica's word on who leads `group`.
+    /// Uses a local replica as the source of leadership information for `group`.
     pub(super) fn follow(&self, group: u32, leadership: watch::Receiver<Leadership>) {
         self.local.write().insert(group, leadership);
     }
 
-    /// Forgets a group of which no replica is here any more.
+    /// Forgets a group that no longer has a local replica.
     pub(super) fn leave(&self, group: u32) {
         self.local.write().remove(&group);
         self.hints.lock().remove(&group);
     }
 
-    /// Where to ask.
+    /// Returns where to send the next request for `group`.
     pub(super) fn find(&self, group: u32) -> Route {
         let known = self.known(group);
         if known.is_some_and(|known| known.is_self) {
             return Route::Here;
         }
         match known.and_then(|known| self.leader_by(group, known)) {
-            // Elected and not yet confirmed: its own refusal says so, and the pause passes.
+            // This node is elected but not yet confirmed. The local handler refuses the call, which
+            // is retried after a delay.
             Some(leader) if leader == self.us => Route::Here,
             Some(leader) => Route::Peer(leader),
             None => self.guess(group),
         }
     }
 
-    /// Who leads by the word of the replica here, unless that one has said otherwise since.
+    /// Returns the leader according to the local replica, unless that leader has since pointed to a
+    /// successor.
     fn leader_by(&self, group: u32, known: Leadership) -> Option<u64> {
         let over = self.hints.lock().get(&group).and_then(|hint| hint.over);
         known.leader.filter(|_| over != Some(known.term))
     }
 
-    /// `peer` has named another leader: if the replica here takes it for the leader, that term is over.
+    /// Records that `peer` pointed to another leader. If the local replica still considers `peer`
+    /// the leader, its term is marked as stale.
     pub(super) fn has_passed_on(&self, group: u32, peer: u64) {
         if let Some(known) = self.known(group).filter(|known| known.leader == Some(peer)) {
             self.hints.lock().entry(group).or_default().over = Some(known.term);
         }
     }
 
-    /// Clients name groups: only one that has members is remembered.
+    /// Picks a route from the cached hint, or else the next member. Group IDs come from clients, so
+    /// only groups that have members get a cache entry.
     fn guess(&self, group: u32) -> Route {
         let members = self.members(group);
         let mut hints = self.hints.lock();
@@ -119,14 +127,15 @@ impl Routes {
         }
     }
 
-    /// Whether the cluster has cells and this group is none of them, by what this node knows.
+    /// Returns true if this node's control state is current, has cells, and does not include this
+    /// group.
     pub(super) fn is_unknown_cell(&self, group: u32) -> bool {
         let parts = self.control.latest();
         let is_none = !parts.cells.is_empty() && !parts.cells.contains_key(&CellId(group));
         group != 0 && is_none && (self.is_current)()
     }
 
-    /// Refuses what is asked of a cell that was given up, wherever a replica of it may still run.
+    /// Refuses requests for an abandoned cell, even if one of its replicas is still running.
     pub(super) fn check(&self, group: u32) -> Result<(), Refusal> {
         let parts = self.control.latest();
         match parts.given_up.get(&CellId(group)) {
@@ -135,7 +144,7 @@ impl Routes {
         }
     }
 
-    /// Other nodes that hold a replica of the group.
+    /// Returns the other nodes that have a replica of the group.
     fn members(&self, group: u32) -> Vec<u64> {
         let parts = self.control.latest();
         let all: Vec<u64> = match group {
@@ -148,13 +157,14 @@ impl Routes {
         all.into_iter().filter(|node| *node != self.us).collect()
     }
 
-    /// Groups that something is remembered of.
+    /// Returns the number of groups that have a cached hint.
     #[cfg(test)]
     pub(super) fn remembered(&self) -> usize {
         self.hints.lock().len()
     }
 
-    /// What the replica of this node says. One that is out of its cell hears nobody, and stays with what it knew last.
+    /// Returns the local replica's view of the leadership. A replica that was removed from its cell
+    /// is ignored, because it receives no updates.
     fn known(&self, group: u32) -> Option<Leadership> {
         let known = *self.local.read().get(&group)?.borrow();
         let is_out = || {
@@ -164,23 +174,25 @@ impl Routes {
         (known.is_self || !is_out()).then_some(known)
     }
 
-    /// The leader's node id as far as this node knows.
+    /// Returns the leader's node ID, if this node knows it.
     pub(super) fn hint(&self, group: u32) -> Option<u64> {
         let known = self.known(group).and_then(|known| known.leader);
         known.or_else(|| self.hints.lock().get(&group).and_then(|hint| hint.leader))
     }
 
-    /// Believes that `leader` leads. Whether that is news.
+    /// Caches a hint that `leader` leads the group. Returns true if this changes the route.
     pub(super) fn learn(&self, group: u32, leader: u64) -> bool {
         let known = self.known(group);
         let known = known.and_then(|known| self.leader_by(group, known));
         let mut hints = self.hints.lock();
         let before = hints.entry(group).or_default().leader.replace(leader);
-        // A local replica is asked first, so a hint is news only where there is none that knows.
+        // The local replica takes precedence, so the hint matters only if the replica knows of no
+        // leader.
         before != Some(leader) && known.is_none()
     }
 
-    /// A refusal as clients read it: they know nodes by name, nodes know each other by id.
+    /// Replaces the leader's node ID in a refusal with its name. Nodes identify each other by ID,
+    /// but clients know them by name.
     pub(super) fn named(&self, refusal: Refusal) -> Refusal {
         let Some(leader) = refuse::leader_of(&refusal) else {
             return refusal;
@@ -190,7 +202,8 @@ impl Routes {
         refuse::with_leader_name(refusal, name.map(ToString::to_string))
     }
 
-    /// `peer` could not be reached, or knows of no leader: another one is asked next.
+    /// Records that `peer` is unreachable or knows of no leader, so that the next attempt tries
+    /// another member.
     pub(super) fn forget(&self, group: u32, peer: u64) {
         let mut hints = self.hints.lock();
         let Some(hint) = hints.get_mut(&group) else {
@@ -202,9 +215,10 @@ impl Routes {
         }
     }
 
-    /// Resolves when the local replica knows another leader than `peer`; never where there is no replica.
+    /// Resolves when the local replica reports a leader other than `peer`. Never resolves if there
+    /// is no local replica.
     pub(super) async fn led_by_another(&self, group: u32, peer: u64) {
-        // One that is out of its cell stays with what it knew last.
+        // A replica that was removed from its cell has a stale view.
         let follows = self.known(group).is_some();
         let leadership = self.local.read().get(&group).filter(|_| follows).cloned();
         let is_another = |known: &Leadership| known.leader.is_some_and(|leader| leader != peer);
@@ -216,7 +230,7 @@ impl Routes {
         std::future::pending().await
     }
 
-    /// Resolves when the local replica learns of another leader, or after `pause`.
+    /// Resolves when the local replica's view of the leadership changes, or after `pause`.
     pub(super) async fn changed(&self, group: u32, pause: Duration) {
         let leadership = self.local.read().get(&group).cloned();
         let Some(mut leadership) = leadership else {
@@ -240,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_behind_does_not_say_that_there_is_no_such_cell() {
+    fn node_with_stale_control_state_does_not_report_an_unknown_cell() {
         let mut parts = ControlParts::default();
         let cell = Cell {
             name: "main".to_owned(),
@@ -257,6 +271,6 @@ mod tests {
         };
         assert!(routes(true).is_unknown_cell(2));
         assert!(!routes(true).is_unknown_cell(1));
-        assert!(!routes(false).is_unknown_cell(2), "it may be new");
+        assert!(!routes(false).is_unknown_cell(2), "the cell may have just been created");
     }
 }

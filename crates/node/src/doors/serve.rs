@@ -1,8 +1,11 @@
-//! The service that peers' edges call: who connects, calls that concern this node itself, joining.
-//! Promise: the first frame says who speaks to whom; a forwarded call is answered here, refused, or passed on to the node that it
-//! names.
-//! Not here: finding the leader (`mod`), streams (`session`), what a call does (`api::owner`,
-//! `control`).
+//! The gRPC service that other nodes call to forward requests, query this node and join the
+//! cluster.
+//!
+//! The first frame of a connection must identify the sender and the intended receiver. A forwarded
+//! call is handled locally, refused, or relayed to the node that it names.
+//!
+//! See the parent module for leader discovery and `session` for streams. The leader handlers in
+//! `api` and `control-plane` execute the calls.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,14 +36,15 @@ use crate::control::StateWatch;
 use crate::refuse;
 use crate::status::OwnAccount;
 
-/// Frames that wait for one connection; full means that streams wait, each with its own bound.
+/// Capacity of a connection's send queue, in frames. When it is full, each stream waits within its
+/// own bound.
 const OUT_FRAMES_MAX: usize = 4_096;
-/// The first frame must come within this time.
+/// Timeout for receiving the handshake frame.
 const HELLO_WAIT: Duration = Duration::from_secs(5);
-/// A joining node waits this long for the control group.
+/// How long a join request waits for the control group.
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The service that peers' edges call.
+/// Server implementation of the node-to-node `ForwardService`.
 #[derive(Clone)]
 pub(crate) struct Forwards {
     pub(crate) doors: Doors,
@@ -51,23 +55,23 @@ pub(crate) struct Forwards {
 }
 
 impl Forwards {
-    /// The service to mount on the listener between nodes.
+    /// Returns the gRPC service to mount on the peer listener.
     pub(crate) fn service(self) -> ForwardServiceServer<Self> {
         ForwardServiceServer::new(self)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX)
     }
 
-    /// Checks who speaks to whom; the edge, and what it takes of each stream.
+    /// Validates the handshake. Returns the calling edge and its receive window for each stream.
     fn greet(&self, first: Option<ForwardRequest>) -> Result<(Place, ForwardWindow), Status> {
         let Some(forward_request::Frame::Hello(hello)) = first.and_then(|request| request.frame)
         else {
-            return Err(Status::failed_precondition("the first frame must be hello"));
+            return Err(Status::failed_precondition("the first frame must be a hello frame"));
         };
         let us = &self.doors.shared.speaker;
         if hello.cluster_id != us.cluster_id {
             let message = format!(
-                "node {} is of cluster {}, not of {}",
+                "node {} belongs to cluster {}, not to cluster {}",
                 us.node_id, us.cluster_id, hello.cluster_id
             );
             return Err(Status::failed_precondition(message));
@@ -85,17 +89,16 @@ impl Forwards {
                     site: node.site.clone(),
                 };
                 let window = hello.window.ok_or_else(|| {
-                    Status::failed_precondition("hello does not say how much of a stream it takes")
+                    Status::failed_precondition("the hello frame has no flow-control window")
                 })?;
                 Ok((place, window))
             }
             Some(_) => Err(Status::failed_precondition(format!(
-                "node {node_id} was removed from the cluster: stop it and join again with an empty \
-                 data directory"
+                "node {node_id} was removed from the cluster: stop it and rejoin with an empty data directory"
             ))),
             None => Err(Status::failed_precondition(format!(
-                "node {node_id} is not known to be a member here: if it has just joined, it will be \
-                 in a moment; else join with an empty data directory"
+                "node {node_id} is not a known cluster member: if it has just joined, retry in a \
+                 moment; otherwise join with an empty data directory"
             ))),
         }
     }
@@ -126,10 +129,10 @@ impl ForwardService for Forwards {
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let mut incoming = request.into_inner();
         let first = timeout(HELLO_WAIT, incoming.message()).await;
-        let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))??;
+        let first = first.map_err(|_| Status::deadline_exceeded("timed out waiting for the hello frame"))??;
         let (edge, window) = self.greet(first)?;
         let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
-        // The queue is new: there is room for the first frame.
+        // The queue is empty, so this cannot fail.
         let _ = out.try_send(self.hello());
         let session = Session::new(self, &edge, window, out);
         let (control, edge) = (self.control.clone(), edge.node);
@@ -154,7 +157,8 @@ impl ForwardService for Forwards {
         let ours = &self.doors.shared.speaker.cluster_id;
         let theirs = &request.get_ref().cluster_id;
         if !theirs.is_empty() && theirs != ours {
-            // Answered by any node, leader or not: a directory in the wrong place is named at once.
+            // Any node checks this, not only the leader, so that a data directory from another
+            // cluster is reported immediately.
             let refusal = crate::control::wrong_cluster(ours, theirs);
             return Err(crate::join::status(&refusal));
         }
@@ -167,7 +171,7 @@ impl ForwardService for Forwards {
         match self.doors.call(call).await {
             Ok(forward_answer::Response::Join(joined)) => Ok(Response::new(joined)),
             Ok(_) => Err(Status::internal(
-                "the control group answered something else",
+                "unexpected response type from the control group",
             )),
             Err(refusal) => Err(crate::join::status(&refusal)),
         }
@@ -185,12 +189,13 @@ impl ForwardService for Forwards {
         }
         let ran = Duration::from_millis(drill.ran_ms);
         let told = self.account.watch_drill(&drill.site, ran);
-        let told = told.ok_or_else(|| Status::unavailable("this node's log takes nothing"))?;
+        let told = told.ok_or_else(|| Status::unavailable("this node's log is not accepting writes"))?;
         Ok(Response::new(told))
     }
 }
 
-/// Whether this node itself is meant, not a group that it may lead.
+/// Returns true if the request is an admin request for this node itself, not for a group that it
+/// may lead.
 fn is_of_node(request: &forward_call::Request) -> bool {
     use forward_call::Request;
     matches!(
@@ -205,7 +210,7 @@ fn is_of_node(request: &forward_call::Request) -> bool {
     )
 }
 
-/// Whether this node's archive of a cell is asked.
+/// Returns true if the request is for this node's archive of a cell.
 fn is_of_archive(request: &forward_call::Request) -> bool {
     use forward_call::Request;
     matches!(
@@ -220,7 +225,7 @@ fn is_of_archive(request: &forward_call::Request) -> bool {
     )
 }
 
-/// Whether the answer to a call waits for this node's own disk, for as long as that takes.
+/// Returns true if handling the call waits for the local disk, which can take arbitrarily long.
 pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
     let request = call.request.as_ref().filter(|_| call.onward_to == 0);
     request.is_some_and(|request| {
@@ -228,7 +233,7 @@ pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
     })
 }
 
-/// Resolves when the node is removed from the cluster.
+/// Resolves when `node` is removed from the cluster.
 async fn removed(mut control: StateWatch, node: NodeId) {
     let removed = |parts: &ControlParts| {
         let known = parts.nodes.get(&node);
@@ -240,7 +245,7 @@ async fn removed(mut control: StateWatch, node: NodeId) {
 }
 
 impl Forwards {
-    /// Answers a call that came through `edge`.
+    /// Handles a unary call received from `edge`.
     pub(super) async fn answer(
         &self,
         edge: NodeId,

@@ -1,7 +1,12 @@
-//! One connection from one edge, at the owner's end: takes its frames, asks the owners on this node.
-//! Promise: a stream never has more on its way than its two windows; one that is slow waits alone, one
-//! that keeps to no window ends alone; what the edge granted is what goes down.
-//! Not here: who connects (`serve`), how much (`credit`), what a stream does (`api::owner`).
+//! The leader's side of one forwarding connection: dispatches an edge's frames to the handlers on
+//! this node.
+//!
+//! A stream never has more data in flight than its two windows allow, and sends downstream only
+//! what the edge has granted. A slow stream does not block the others, and one that exceeds its
+//! window is ended without affecting them.
+//!
+//! See `serve` for the handshake and `flow_control` for window sizes. The leader handlers in the
+//! `api` crate implement the streams.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{poll_fn, ready};
@@ -30,45 +35,48 @@ use super::presence::{Mark, Place};
 use super::serve::{Forwards, waits_for_disk};
 use crate::refuse;
 
-/// Unary calls of one connection under way; one more is refused.
+/// Maximum number of unary calls in flight on one connection. Further ones are refused.
 const CALLS_MAX: usize = 1_024;
-/// Those that wait for this node's disk are counted apart: they end when it answers, whatever their deadline, and one that hangs
-/// must leave room for all others.
+/// Separate limit for calls that wait for the local disk. They end only when the disk responds,
+/// regardless of their deadline, so a hung disk must not use up the limit for other calls.
 pub(super) const DISK_CALLS_MAX: usize = 1_024;
-/// Streams of one connection: those that one node serves to clients (20,000), rounded up. One more is
-/// refused.
+/// Maximum number of streams on one connection: the 20,000 client streams that a node serves,
+/// rounded up. Further ones are refused.
 const STREAMS_MAX: usize = 32_768;
-/// Messages of one client that are with the owner: a burst, so that the two tasks on the way do not take
-/// turns at every message.
+/// Capacity of the handler's mailbox for one stream. It holds a burst of messages, so that the two
+/// tasks involved do not switch on every message.
 const STREAM_UP_BOUND: usize = 64;
-/// Messages of one stream that wait until its owner has room: what the edge was granted, and its stop.
+/// Maximum number of messages per stream that wait for space in the handler's mailbox: the window
+/// granted to the edge, plus the final stop message.
 const WAITING_MAX: usize = WINDOW.messages as usize + 1;
 
-/// A stream of this connection.
+/// State of one stream on this connection.
 struct Stream {
-    /// The owner's mailbox, once it has opened the stream.
+    /// The handler's mailbox, once the handler has opened the stream.
     up: Option<mailbox::Sender<StreamUp>>,
-    /// What came before the owner had opened the stream or had room; nothing passes it by.
+    /// Messages that arrived before the stream was open or while the mailbox was full. Later
+    /// messages queue behind them.
     waiting: VecDeque<StreamUp>,
-    /// A task brings what waits to the owner.
+    /// True while a task is moving the backlog into the mailbox.
     catching_up: bool,
-    /// What the owner got and the edge was not told of yet.
+    /// Messages that were delivered to the handler but not yet granted back to the edge.
     read: Read,
-    /// The way down.
+    /// Flow-control credit for the downstream direction.
     down: Arc<Credit>,
 }
 
 type Streams = Arc<Mutex<BTreeMap<u64, Stream>>>;
 
-/// What became of a message on its way up.
+/// Result of delivering an upstream message.
 enum Passed {
-    /// The owner has it, or there is nobody who could have it.
+    /// No action is needed: the message was delivered or queued, or the handler is gone.
     Done,
-    /// So many may follow.
+    /// The message was delivered, and this many messages should be granted to the edge.
     Grant(u32),
-    /// It waits, and somebody has to bring it.
+    /// The message was queued, and the caller must start a task that drains the backlog into this
+    /// mailbox.
     CatchUp(mailbox::Sender<StreamUp>),
-    /// The edge has sent more than it was granted.
+    /// The edge exceeded its flow-control window.
     TooMany,
 }
 
@@ -83,7 +91,7 @@ impl Stream {
         }
     }
 
-    /// Gives a message to the owner, or lets it wait.
+    /// Delivers a message to the handler, or adds it to the backlog.
     fn pass(&mut self, message: StreamUp) -> Passed {
         let message = match &self.up {
             Some(up) if self.waiting.is_empty() => {
@@ -107,7 +115,7 @@ impl Stream {
         self.read.note(weight).map_or(Passed::Done, Passed::Grant)
     }
 
-    /// Asks for somebody who brings what waits, if nobody does yet.
+    /// Requests a drain task if there is a backlog and no such task is running.
     fn catch_up(&mut self) -> Passed {
         match &self.up {
             Some(up) if !self.waiting.is_empty() && !self.catching_up => {
@@ -119,7 +127,8 @@ impl Stream {
     }
 }
 
-/// Enters a stream that is to be opened; `None` where its number is taken, which changes nothing.
+/// Registers a new stream, or refuses it if the connection is at its limit. Returns `None`, and
+/// changes nothing, if the call ID is already in use.
 fn begin(
     streams: &mut BTreeMap<u64, Stream>,
     call: u64,
@@ -135,7 +144,7 @@ fn begin(
     Some(Ok(()))
 }
 
-/// One connection from one edge.
+/// Server-side state of one connection from an edge.
 pub(super) struct Session {
     forwards: Forwards,
     out: mpsc::Sender<ForwardResponse>,
@@ -144,7 +153,7 @@ pub(super) struct Session {
     calls: Arc<Semaphore>,
     disk_calls: Arc<Semaphore>,
     edge: NodeId,
-    /// What the edge takes of each stream.
+    /// The edge's receive window for each stream.
     window: ForwardWindow,
     _mark: Mark,
 }
@@ -169,8 +178,8 @@ impl Session {
         }
     }
 
-    /// Tells the edge what was read, for as long as the connection lasts: whoever reads what it sends never
-    /// waits for what goes to it.
+    /// Sends credit grants to the edge until the connection closes. This runs separately from the
+    /// receive loop, so that grants never block receiving.
     pub(super) async fn tell(&self) {
         let frames = |call, news: News| vec![granted(call, news.read)];
         self.telling.tell(&self.out, frames).await;
@@ -187,7 +196,7 @@ impl Session {
         }
     }
 
-    /// Takes one frame; what is to be answered at once.
+    /// Handles one frame. Returns a response if one must be sent immediately.
     fn frame(&self, call: u64, frame: forward_request::Frame) -> Option<ForwardResponse> {
         use forward_request::Frame;
         match frame {
@@ -217,7 +226,7 @@ impl Session {
 
     fn unary(&self, call: u64, unary: ForwardCall) -> Option<ForwardResponse> {
         let (room, what, max) = match waits_for_disk(&unary) {
-            true => (&self.disk_calls, "calls to the disk", DISK_CALLS_MAX),
+            true => (&self.disk_calls, "forwarded calls waiting for the disk", DISK_CALLS_MAX),
             false => (&self.calls, "forwarded calls", CALLS_MAX),
         };
         let Ok(permit) = room.clone().try_acquire_owned() else {
@@ -231,7 +240,7 @@ impl Session {
                 }),
                 Err(refusal) => forward_response::Frame::Failed(refusal),
             };
-            // An edge that is gone asks again elsewhere.
+            // If the edge has disconnected, it retries elsewhere.
             let _ = out.send(response(call, frame)).await;
             drop(permit);
         };
@@ -244,7 +253,7 @@ impl Session {
         lane.spawn(name, task).detach();
     }
 
-    /// Gives a message to a stream's owner.
+    /// Delivers an upstream message to the handler of the stream with ID `call`.
     fn pass(&self, call: u64, message: StreamUp) -> Option<ForwardResponse> {
         let mut streams = self.streams.lock();
         let stream = streams.get_mut(&call)?;
@@ -263,7 +272,7 @@ impl Session {
                 let stream = streams.remove(&call)?;
                 drop(streams);
                 self.finish(stream);
-                let refusal = refuse::internal("the edge sent more than it was granted");
+                let refusal = refuse::internal("the edge exceeded the stream's flow-control window");
                 Some(failed(call, refusal))
             }
         }
@@ -283,7 +292,8 @@ impl Session {
             telling: self.telling.clone(),
             lane: self.forwards.doors.shared.env.edge.clone(),
         };
-        // Boxed: the task keeps the room that its first part took, for as long as the stream is on.
+        // Box the future, because the task would otherwise keep its memory for the lifetime of the
+        // stream.
         let opening = match first.onward_to {
             0 => async move { doors.open_here(edge, first).await }.boxed(),
             _ => async move { doors.pass_stream(first).await }.boxed(),
@@ -294,14 +304,15 @@ impl Session {
                 Err(refusal) => refusal,
             };
             served.streams.lock().remove(&served.call);
-            // An edge that is gone needs no last word.
+            // If the edge has disconnected, the final frame is not needed.
             served.say(failed(served.call, last)).await;
         };
         self.spawn("forwarded stream", serving);
         None
     }
 
-    /// The edge is gone: its streams' owners learn that the clients were cut off by us.
+    /// Ends all streams after the edge has disconnected, and reports this to their handlers as a
+    /// server fault.
     pub(super) fn end(&self) {
         let streams = std::mem::take(&mut *self.streams.lock());
         for stream in streams.into_values() {
@@ -309,12 +320,12 @@ impl Session {
         }
     }
 
-    /// Ends a stream that is out of the table by our fault. What came up before still reaches its owner,
-    /// however far that is behind.
+    /// Ends an unregistered stream as a server fault. Messages that were already received still
+    /// reach the handler, however slow it is.
     fn finish(&self, stream: Stream) {
         stream.down.close();
         let Some(up) = stream.up else {
-            // Not opened yet: whoever opens it finds it gone.
+            // The stream is not open yet. The task that opens it will find it unregistered.
             return;
         };
         let mut rest = stream.waiting;
@@ -331,12 +342,13 @@ impl Session {
                     }
                 }
             };
-            return self.spawn("forwarded stream ends", finishing);
+            return self.spawn("forwarded stream close", finishing);
         }
     }
 }
 
-/// Brings to an owner that is behind what waits for it, until nothing waits.
+/// Moves a stream's backlog into the handler's mailbox as space becomes available, until the
+/// backlog is empty.
 async fn bring(call: u64, up: mailbox::Sender<StreamUp>, streams: Streams, telling: Arc<Telling>) {
     while let Ok(place) = up.reserve().await {
         let passed = {
@@ -358,7 +370,7 @@ async fn bring(call: u64, up: mailbox::Sender<StreamUp>, streams: Streams, telli
     }
 }
 
-/// What the edge has sent of one stream.
+/// The upstream messages that the edge has sent on one stream.
 struct Sent(mailbox::Receiver<StreamUp>);
 
 impl futures::Stream for Sent {
@@ -369,14 +381,15 @@ impl futures::Stream for Sent {
     }
 }
 
-/// A stream that is dropped before its stop was read ends with its connection.
+/// If the stream is dropped before its stop message was read, the connection broke, which is a
+/// server fault.
 impl ClientSide for Sent {
     fn our_fault(&self) -> bool {
         true
     }
 }
 
-/// A stream that its owner serves.
+/// Sends the responses of one open stream to the edge.
 struct Served {
     call: u64,
     credit: Arc<Credit>,
@@ -387,11 +400,13 @@ struct Served {
 }
 
 impl Served {
-    /// Serves the stream until its owner ends it; gives the last word.
+    /// Serves the stream until the handler ends it. Returns the refusal for the final frame, which
+    /// is empty for a normal end.
     async fn serve(&self, opened: Opened) -> Refusal {
         let (up, ups) = mailbox::bounded("stream.up", STREAM_UP_BOUND);
         if !self.enter(up) {
-            // The edge has gone while it was opened, or sent too much: nobody has joined it.
+            // The edge disconnected or exceeded its window while the stream was opening, so no
+            // client was attached.
             return Refusal::default();
         }
         let mut downs = opened.join(Box::pin(Sent(ups)));
@@ -412,14 +427,14 @@ impl Served {
         }
     }
 
-    /// Nobody reads any more: what is said is dropped, until the owner has heard the stream's stop and whose
-    /// fault it was.
+    /// Discards responses after the reader has gone, until the handler has seen the stop message
+    /// and its cause and ends the stream.
     async fn end(&self, mut downs: Downs) -> Refusal {
         while downs.next().await.is_some() {}
         Refusal::default()
     }
 
-    /// Lets what comes up reach the owner; `false` when the stream is over already.
+    /// Attaches the handler's mailbox to the stream. Returns false if the stream has already ended.
     fn enter(&self, up: mailbox::Sender<StreamUp>) -> bool {
         let mut streams = self.streams.lock();
         let Some(stream) = streams.get_mut(&self.call) else {
@@ -435,8 +450,9 @@ impl Served {
         true
     }
 
-    /// Gives a frame to the connection as that has room; `false` when it is gone. A frame is held only while
-    /// it waits, and a stream that says nothing keeps no room for one.
+    /// Queues a frame on the connection, waiting for space if needed. Resolves to false if the
+    /// connection is closed. The waiting future is boxed, so that an idle stream reserves no memory
+    /// for a frame.
     fn say(&self, frame: ForwardResponse) -> impl Future<Output = bool> {
         match self.out.try_send(frame) {
             Ok(()) => Either::Left(ready(true)),
@@ -448,7 +464,8 @@ impl Served {
         }
     }
 
-    /// The owner's next message, once the edge has room for it; `None` when nobody reads any more.
+    /// Returns the handler's next message once the edge has granted credit for it, or `None` if the
+    /// reader is gone.
     async fn next(&self, downs: &mut Downs) -> Option<Option<StreamDown>> {
         let pulled = poll_fn(|context| match self.credit.watch(context) {
             Room::Closed => Poll::Ready(None),
@@ -470,7 +487,7 @@ fn response(call: u64, frame: forward_response::Frame) -> ForwardResponse {
     }
 }
 
-/// So many messages may follow.
+/// Builds a frame that grants credit for `messages` messages.
 fn granted(call: u64, messages: u32) -> ForwardResponse {
     response(
         call,
@@ -478,7 +495,7 @@ fn granted(call: u64, messages: u32) -> ForwardResponse {
     )
 }
 
-/// The last word on a call or stream; an empty refusal ends a stream quietly.
+/// Builds the final frame of a call or stream. An empty refusal ends a stream normally.
 fn failed(call: u64, refusal: Refusal) -> ForwardResponse {
     response(call, forward_response::Frame::Failed(refusal))
 }
@@ -490,13 +507,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_beyond_the_bound_of_its_connection_is_refused() {
+    fn stream_over_the_connection_limit_is_refused() {
         let mut streams = BTreeMap::new();
         let down = Arc::new(Credit::new(WINDOW));
         for call in 0..STREAMS_MAX as u64 {
             assert_eq!(begin(&mut streams, call, &down), Some(Ok(())));
         }
-        assert_eq!(begin(&mut streams, 0, &down), None, "its number is taken");
+        assert_eq!(begin(&mut streams, 0, &down), None, "the call ID is already in use");
         let refused = begin(&mut streams, u64::MAX, &down).unwrap().unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::ResourceExhausted);
         assert!(refused.retry_after_ms > 0);
@@ -505,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_that_keeps_to_no_window_is_found_out() {
+    fn edge_that_exceeds_its_window_is_detected() {
         let mut stream = Stream::new(Arc::new(Credit::new(WINDOW)));
         let (up, _ups) = mailbox::bounded("test.up", 1);
         stream.up = Some(up);

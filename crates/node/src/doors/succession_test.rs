@@ -1,4 +1,4 @@
-//! Claims about calls that a leader has not answered when another one is known.
+//! Tests for calls that are pending on an unresponsive leader when a new leader is elected.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::Doors;
 use super::doors_test::{Bench, MAIN, call, mark};
 
-/// An owner that never answers, as a machine without power.
+/// A handler that never responds, like a machine that has lost power.
 pub(super) struct Silent;
 
 #[async_trait::async_trait]
@@ -25,12 +25,14 @@ impl Door for Silent {
     }
 }
 
-/// Until the next leader is known.
+/// Time until the new leader is known.
 const ELECTION: Duration = Duration::from_millis(500);
-/// The most that anything may take from then on: less than the deadline of a call, and than a dead connection lives.
+/// Maximum time that a call may take after the election. It is shorter than both the call deadline
+/// and the timeout of a dead connection.
 const SOON: Duration = Duration::from_millis(400);
 
-/// The door of a node whose replica says that node 2 leads, which never answers, and that node 3 does after an election.
+/// Returns the forwarder of a node whose replica first reports the unresponsive node 2 as the
+/// leader, and then node 3 after an election.
 async fn after_a_silent_leader() -> (Bench, Doors) {
     let mut bench = Bench::new();
     let doors = bench.node(1, "c", None).await;
@@ -56,7 +58,7 @@ async fn after_a_silent_leader() -> (Bench, Doors) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_that_the_last_leader_does_not_answer_is_asked_of_the_next_one() {
+async fn pending_read_is_retried_on_the_new_leader() {
     let (_bench, doors) = after_a_silent_leader().await;
     let begun = Instant::now();
     assert!(doors.call(mark()).await.is_ok());
@@ -64,18 +66,18 @@ async fn a_read_that_the_last_leader_does_not_answer_is_asked_of_the_next_one() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_the_last_leader_does_not_answer_is_unknown_as_soon_as_the_next_one_is_known()
+async fn pending_write_fails_with_unknown_outcome_once_a_new_leader_is_known()
 {
     let (_bench, doors) = after_a_silent_leader().await;
     let begun = Instant::now();
     let send = call(forward_call::Request::Send(SendRequest::default()));
-    let refused = doors.call(send).await.expect_err("nobody has answered");
+    let refused = doors.call(send).await.expect_err("the call should get no response");
     assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);
     assert!(begun.elapsed() < ELECTION + SOON, "{:?}", begun.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_the_last_leader_does_not_open_is_opened_by_the_next_one() {
+async fn pending_stream_is_opened_on_the_new_leader() {
     let (_bench, doors) = after_a_silent_leader().await;
     let begun = Instant::now();
     let first = ForwardUp {

@@ -1,4 +1,4 @@
-//! Claims about what an operator may do with one node, through the API.
+//! Tests for single-node administration through the API.
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::dev::talk_test::{WAIT, client_of, formed_with};
 use crate::dev::{Dev, DevOptions};
 use crate::log::{Logs, Place, subscriber};
 
-/// Three nodes that share this process's log, which nobody reads.
+/// Starts a three-node cluster whose nodes share one log subscriber that discards its output.
 async fn logging(env: &Env) -> (Dev, Client, Logs, tracing::subscriber::DefaultGuard) {
     let config = Config::default();
     let (subscriber, logs) = subscriber(&config, Place::default(), false, io::sink).unwrap();
@@ -41,13 +41,13 @@ fn filter(text: &str, seconds: u64) -> SetLogLevelRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_filter_is_refused_before_a_byte_of_it_is_logged() {
+async fn invalid_log_filter_is_refused_without_being_logged() {
     let env = memory::env(61);
     let (dev, client, logs, _guard) = logging(&env).await;
     let planted = "planted\nby somebody";
     for text in [planted.to_owned(), "planted,".repeat(10_000)] {
         let refused = client.operator().set_log_level(filter(&text, 60)).await;
-        let refused = refused.expect_err("it is no filter");
+        let refused = refused.expect_err("the filter is invalid");
         assert_eq!(refused.reason, ErrorReason::FieldInvalid, "{refused:?}");
     }
     let (said, _) = logs.ring.text();
@@ -59,12 +59,12 @@ async fn what_is_no_filter_is_refused_before_a_byte_of_it_is_logged() {
         .await
         .unwrap();
     let (said, _) = logs.ring.text();
-    assert!(said.contains("the log's filter is set by hand"), "{said}");
+    assert!(said.contains("overriding the log filter"), "{said}");
     dev.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_filter_that_is_set_again_and_again_leaves_one_task_and_the_last_one_ends_it() {
+async fn repeated_filter_overrides_share_one_expiry_task() {
     let env = memory::env(62);
     let (dev, client, logs, _guard) = logging(&env).await;
     let operator = client.operator();
@@ -84,8 +84,8 @@ async fn a_filter_that_is_set_again_and_again_leaves_one_task_and_the_last_one_e
             .await
             .unwrap();
     }
-    // What serves the calls comes and goes.
-    assert!(tasks() < before + 50, "{} after {before}", tasks());
+    // Allow some slack for the short-lived tasks that serve the calls.
+    assert!(tasks() < before + 50, "{} tasks, up from {before}", tasks());
     operator.set_log_level(filter("warn", 60)).await.unwrap();
     sleep(Duration::from_secs(61)).await;
     assert_eq!(logs.levels.now().left, None);
@@ -93,14 +93,14 @@ async fn a_filter_that_is_set_again_and_again_leaves_one_task_and_the_last_one_e
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_nodes_part_of_a_bundle_has_its_page_and_names_what_it_lacks() {
+async fn support_bundle_includes_metrics_and_lists_missing_files() {
     let env = memory::env(63);
     let (dev, client, ..) = logging(&env).await;
     let operator = client.operator();
     let asked = operator.get_node_report(GetNodeReportRequest::default());
     let part = timeout(WAIT, asked).await.unwrap().unwrap();
     let names: Vec<&str> = part.files.iter().map(|file| file.name.as_str()).collect();
-    // The port was chosen by the system: the configuration does not say which it is.
+    // The admin port was assigned by the OS, so it cannot be taken from the configuration.
     let expected = [
         "node.json",
         "config.json",
@@ -119,6 +119,6 @@ async fn a_nodes_part_of_a_bundle_has_its_page_and_names_what_it_lacks() {
     assert!(part.files.iter().all(|file| file.name != "log.txt"));
     let gap = &part.missing[0];
     assert_eq!(gap.what, "log.txt");
-    assert!(gap.why.contains("not its own to read"), "{gap:?}");
+    assert!(gap.why.contains("does not control the process's logging"), "{gap:?}");
     dev.shutdown().await;
 }

@@ -1,7 +1,9 @@
-//! An operator's hands on one node: its log's filter, its configuration, its part of a support bundle, what it stores.
-//! Promise: asked at any node, done at the node that is named; what is done twice harms nobody; no
-//! message's text and no secret leaves a node this way.
-//! Not here: the services (`api`), what the log lets through (`log`), the values in force (`config`).
+//! Administration of a single node: log filter, configuration reload, support bundle, spooled
+//! messages and drills.
+//!
+//! A request can be sent to any node and is forwarded to the node that it names. Requests are safe
+//! to repeat. No response contains message text or secrets. The gRPC services are in the `api`
+//! crate, log filtering is in `log`, and the active configuration is in `config`.
 
 mod page;
 mod report;
@@ -37,22 +39,23 @@ use crate::refuse::{self, field_invalid};
 use crate::spool::Spool;
 use crate::start::Addresses;
 
-/// Another node is waited for no longer: its part of a report may be some MiB, and its page of metrics takes
-/// up to 2 s.
+/// Timeout for a request forwarded to another node. Its part of a support bundle can be several
+/// MiB, and collecting its metrics can take 2 s.
 const PEER_WAIT: Duration = Duration::from_secs(8);
-/// An answer is on its way within this time.
+/// Delay before a drill isolates the node, which gives the response time to be sent.
 const LAST_WORDS: Duration = Duration::from_millis(300);
-/// How long a filter set by hand holds where nobody says.
+/// Default duration of a log filter override.
 const BY_HAND: Duration = Duration::from_secs(15 * 60);
-/// The longest that it may hold: whoever needs more changes the configuration.
+/// Maximum duration of a log filter override. For a longer change, edit the configuration.
 const BY_HAND_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// What the process around a node can do for its operators.
+/// Process-level facilities that a node exposes to operators.
 #[derive(Clone, Default)]
 pub struct Process {
-    /// The log, if it is the node's to change.
+    /// The handle to the process's logging, if this node is allowed to control it.
     pub logs: Option<Logs>,
-    /// What reads the configuration again, if it came from layers.
+    /// The source for reloading the configuration, if it was loaded from files, environment
+    /// variables and flags.
     pub settings: Option<Arc<dyn Settings>>,
 }
 
@@ -65,7 +68,7 @@ impl std::fmt::Debug for Process {
     }
 }
 
-/// What hands are made of.
+/// Dependencies of `LocalNodeAdmin`.
 pub(crate) struct HandsParts {
     pub(crate) env: Env,
     pub(crate) identity: Identity,
@@ -81,7 +84,7 @@ pub(crate) struct HandsParts {
     pub(crate) stop: Stop,
 }
 
-/// What an operator may do with this node, and through it with others. Cheap to clone.
+/// Runs admin requests on this node, or forwards them to the node that they name. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Hands(Arc<HandsParts>);
 
@@ -96,19 +99,20 @@ impl ports::Hands for Hands {
             .living_nodes()
             .find(|(_, known)| known.name.as_str() == node);
         let Some((id, _)) = found else {
-            let message = format!("no node of the cluster is called {node}");
+            let message = format!("node {node} does not exist; run `antiphon status` to list the nodes");
             return Err(api::errors::refusal(ErrorReason::NodeNotFound, message).with("node", node));
         };
         let answered = self.0.doors.node_act(id.0, request, PEER_WAIT).await;
         answered.unwrap_or_else(|| {
-            let message = format!("there is no way to node {node} at present");
+            let message = format!("node {node} is unreachable");
             Err(api::errors::refusal(ErrorReason::NodeUnreachable, message).with("node", node))
         })
     }
 }
 
 impl HandsParts {
-    /// Waits for the end of a drill that was asked for at this moment: whoever ends it does so later.
+    /// Waits for a drill to end and returns its summary. `started` is the time at which the drill
+    /// was requested, so any request to end it comes later.
     async fn drill(&self, began: Instant, lasts: Duration) -> DrillView {
         let began_wall_ms = self.env.clock.now_ms();
         let lookout = Lookout {
@@ -135,7 +139,7 @@ impl Hands {
         Self(Arc::new(parts))
     }
 
-    /// Does it on this node.
+    /// Runs an admin request on this node.
     async fn here(&self, request: Request) -> CallAnswer {
         match request {
             Request::GetLogLevel(_) => self.log_level().map(Response::GetLogLevel),
@@ -156,11 +160,12 @@ impl Hands {
                 dropped.map(Response::DropStoredMessage)
             }
             Request::Withdraw(request) => Ok(Response::Withdraw(self.withdraw(&request))),
-            _ => Err(refuse::internal("a node was asked for what a group does")),
+            _ => Err(refuse::internal("a Raft group request was sent to the node admin handler")),
         }
     }
 
-    /// Lets the node fall silent for a while, as soon as the answer is out, unless it is called back.
+    /// Starts a drill: isolates this node, shortly after responding, until the requested duration
+    /// expires or the drill is ended early.
     fn withdraw(&self, request: &WithdrawRequest) -> WithdrawResponse {
         let lasts = Duration::from_millis(request.for_ms);
         let (node, by) = (self.0.identity.node_name.clone(), &request.staff);
@@ -168,7 +173,7 @@ impl Hands {
             at_node = node,
             by,
             for_ms = request.for_ms,
-            "a drill begins"
+            "starting a drill: this node will be isolated"
         );
         let (parts, began) = (Arc::clone(&self.0), Instant::now());
         let silence = async move {
@@ -178,7 +183,7 @@ impl Hands {
                 let early = drill.ended_early.clone();
                 parts.drills.went_through(drill);
                 parts.outage.set(false);
-                tracing::warn!(at_node = node, early, "the drill is over");
+                tracing::warn!(at_node = node, early, "the drill has ended");
             }
         };
         self.0.env.edge.spawn("drill", silence).detach();
@@ -187,7 +192,7 @@ impl Hands {
 
     fn logs(&self) -> Result<&Logs, pb::api::v1::Refusal> {
         self.0.logs.as_ref().ok_or_else(|| {
-            let message = "this node's log is not its own to change";
+            let message = "cannot access the log filter: this node does not control the process's logging";
             api::errors::refusal(ErrorReason::NotAllowed, message)
         })
     }
@@ -209,35 +214,36 @@ impl Hands {
             tracing::info!(
                 at_node = node,
                 staff,
-                "the log's filter is the configured one"
+                "restored the configured log filter"
             );
             return Ok(SetLogLevelResponse {
                 level: Some(told::level(node, logs)),
             });
         }
         let lasts = lasts(request.for_ms)?;
-        // Read before anything of it is said: what is no filter could be anything, and of any length.
+        // Validate the filter before logging it, because invalid input can contain anything and be
+        // of any length.
         level::read(&request.filter).map_err(wrong)?;
-        // Said before it holds: a filter may let nothing of this through.
+        // Log before applying the filter, because the new filter may suppress this message.
         let lasts_ms = millis(lasts);
         tracing::warn!(
             at_node = node,
             staff,
             filter = request.filter,
             lasts_ms,
-            "the log's filter is set by hand"
+            "overriding the log filter"
         );
         let set = logs.levels.set_by_hand(&request.filter, lasts);
         let (change, until) = set.map_err(wrong)?;
         let ending = self.clone().end_at(change, until);
-        let ending = self.0.env.edge.spawn("log filter by hand", ending);
+        let ending = self.0.env.edge.spawn("log filter expiry", ending);
         logs.levels.ended_by(ending.abort_on_drop());
         Ok(SetLogLevelResponse {
             level: Some(told::level(node, logs)),
         })
     }
 
-    /// Ends what was set by hand when its time is over.
+    /// Removes a log filter override when it expires or the node stops.
     async fn end_at(self, change: Change, until: Instant) {
         tokio::select! {
             biased;
@@ -247,15 +253,15 @@ impl Hands {
         let Some(logs) = &self.0.logs else { return };
         let node = &self.0.identity.node_name;
         match logs.levels.end_by_hand(Some(change)) {
-            Ok(true) => tracing::info!(at_node = node, "the log's filter is the configured one"),
+            Ok(true) => tracing::info!(at_node = node, "restored the configured log filter"),
             Ok(false) => {}
-            Err(error) => tracing::warn!(at_node = node, %error, "the log's filter stays"),
+            Err(error) => tracing::warn!(at_node = node, %error, "failed to restore the configured log filter"),
         }
     }
 
     fn reload_config(&self, staff: &str) -> Result<ReloadConfigResponse, pb::api::v1::Refusal> {
         if !self.0.live.can_reload() {
-            let message = "this node's configuration was made by its program, not read";
+            let message = "cannot reload: this node's configuration was set programmatically, not loaded from a file";
             return Err(api::errors::refusal(ErrorReason::NotAllowed, message));
         }
         let node = self.0.identity.node_name.clone();
@@ -274,17 +280,17 @@ impl Hands {
         })
     }
 
-    /// Reads the configuration again; the log says what came of it.
+    /// Reloads the configuration and logs the outcome.
     pub(crate) fn reload(&self, by: &str) -> Result<Reloaded, Vec<ConfigFault>> {
         let node = &self.0.identity.node_name;
         let reloaded = self.0.live.reload().inspect_err(|faults| {
             for fault in faults {
-                tracing::error!(at_node = node, %fault, "the configuration has a fault: nothing is taken over");
+                tracing::error!(at_node = node, %fault, "the configuration is invalid; no changes were applied");
             }
         })?;
         for change in &reloaded.taken {
             let (key, old, new) = (&change.key, &change.old, &change.new);
-            tracing::info!(at_node = node, key, old, new, by, "a key is taken over");
+            tracing::info!(at_node = node, key, old, new, by, "applied a configuration change");
         }
         for change in &reloaded.waiting {
             let (key, old, new) = (&change.key, &change.old, &change.new);
@@ -294,14 +300,14 @@ impl Hands {
                 old,
                 new,
                 by,
-                "a key differs and needs a restart"
+                "a configuration change requires a restart"
             );
         }
         if reloaded == Reloaded::default() {
             tracing::info!(
                 at_node = node,
                 by,
-                "the configuration was read again; nothing differs"
+                "reloaded the configuration; nothing changed"
             );
         }
         let level = &self.0.live.layered().config.log.level;
@@ -311,7 +317,7 @@ impl Hands {
             .as_ref()
             .map(|logs| logs.levels.configure(level))
         {
-            tracing::warn!(at_node = node, %error, "the log's filter stays");
+            tracing::warn!(at_node = node, %error, "failed to apply the configured log filter");
         }
         Ok(reloaded)
     }
@@ -324,7 +330,7 @@ fn lasts(for_ms: u64) -> Result<Duration, pb::api::v1::Refusal> {
     };
     let range = Duration::from_secs(1)..=BY_HAND_MAX;
     if !range.contains(&lasts) {
-        let problem = "lies outside 1 s to 24 h; for longer change log.level in the configuration";
+        let problem = "must be between 1 s and 24 h; for a longer change, set log.level in the configuration";
         return Err(field_invalid("for_ms", problem));
     }
     Ok(lasts)
@@ -335,14 +341,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_by_hand_holds_a_quarter_of_an_hour_unless_it_is_said_how_long() {
+    fn filter_override_duration_defaults_to_15_minutes_and_is_bounded() {
         assert_eq!(lasts(0), Ok(BY_HAND));
         assert_eq!(lasts(1_000), Ok(Duration::from_secs(1)));
         assert_eq!(lasts(86_400_000), Ok(BY_HAND_MAX));
         for ms in [1, 999, 86_400_001, u64::MAX] {
             let refused = lasts(ms).unwrap_err();
             assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-            assert!(refused.message.starts_with("for_ms lies outside"));
+            assert!(refused.message.starts_with("for_ms must be between"));
         }
     }
 }

@@ -1,6 +1,7 @@
-//! The page of metrics of this node's own port for whoever looks after it, if it has one.
-//! Promise: bounded in bytes and time; without the port, or without an answer, there is no page.
-//! Not here: what is on the page.
+//! Scrapes the metrics page from this node's own admin port for the support bundle.
+//!
+//! The request is bounded in size and time. If the port is disabled or does not respond, the bundle
+//! has no metrics.
 
 use std::time::Duration;
 
@@ -8,32 +9,37 @@ use runtime::Network;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// With its head. The page of a node with hundreds of queues is a few hundred KiB.
+/// Maximum response size, including headers. A node with hundreds of queues produces a few hundred
+/// KiB.
 const PAGE_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
-/// It is made from state in memory.
+/// Timeout for the scrape. The page is generated from in-memory state.
 const PAGE_WAIT: Duration = Duration::from_secs(2);
-/// The older protocol ends the answer by ending the connection, so that nothing has to be taken apart.
+/// The scrape request. With HTTP/1.0 the server ends the response by closing the connection, so no
+/// chunked encoding needs to be parsed.
 const ASK: &[u8] = b"GET /metrics HTTP/1.0\r\n\r\n";
 
-/// The page at an address, or why there is none. Half a page is none: its numbers would pass for all of them.
+/// Fetches the metrics page from `address`, or returns the reason that it is unavailable.
+///
+/// An oversized page is an error, because a truncated page could be mistaken for a complete one.
 pub(super) async fn metrics(network: &dyn Network, address: &str) -> Result<Vec<u8>, String> {
     match timeout(PAGE_WAIT, read(network, address)).await {
         Ok(Ok(answer)) if answer.len() as u64 > PAGE_BYTES_MAX => {
-            Err(format!("the page is longer than {PAGE_BYTES_MAX} bytes"))
+            Err(format!("the metrics page exceeds {PAGE_BYTES_MAX} bytes"))
         }
-        Ok(Ok(answer)) => body(&answer).ok_or_else(|| "the port gave no page".to_owned()),
-        Ok(Err(error)) => Err(format!("the port {address} cannot be read: {error}")),
+        Ok(Ok(answer)) => body(&answer).ok_or_else(|| "the admin port did not return a metrics page".to_owned()),
+        Ok(Err(error)) => Err(format!("failed to read from admin port {address}: {error}")),
         Err(_) => Err(format!(
-            "the port {address} did not answer within {PAGE_WAIT:?}"
+            "admin port {address} did not respond within {PAGE_WAIT:?}"
         )),
     }
 }
 
-/// What the port answers, and one byte more than a page may have where it goes on.
+/// Sends the request and reads the response, up to one byte over the size limit so that the caller
+/// can detect an oversized page.
 async fn read(network: &dyn Network, address: &str) -> std::io::Result<Vec<u8>> {
     let mut connection = network.dial(address).await?;
     connection.write_all(ASK).await?;
-    // A connection gathers small writes until it is told that this was all.
+    // The connection buffers small writes until it is flushed.
     connection.flush().await?;
     let mut answer = Vec::new();
     connection
@@ -43,7 +49,7 @@ async fn read(network: &dyn Network, address: &str) -> std::io::Result<Vec<u8>> 
     Ok(answer)
 }
 
-/// What follows the head of an answer that is the page.
+/// Returns the body of an HTTP response if its status is 200.
 fn body(answer: &[u8]) -> Option<Vec<u8>> {
     const END: &[u8] = b"\r\n\r\n";
     let status = answer.split(|byte| *byte == b' ').nth(1)?;
@@ -58,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_what_follows_the_head_of_a_good_answer() {
+    fn body_is_returned_only_for_a_complete_200_response() {
         let page = body(b"HTTP/1.0 200 OK\r\na: b\r\n\r\nup 1\n").unwrap();
         assert_eq!(page, b"up 1\n");
         assert_eq!(body(b"HTTP/1.0 404 Not Found\r\n\r\nno"), None);
@@ -67,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_port_that_says_nothing_and_one_that_is_not_there_give_no_page() {
+    async fn unresponsive_or_closed_port_returns_an_error() {
         let env = memory::env(1);
         let listener = env
             .network
@@ -76,13 +82,13 @@ mod tests {
             .unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let silent = metrics(&*env.network, &address).await.unwrap_err();
-        assert!(silent.contains("did not answer within 2s"), "{silent}");
+        assert!(silent.contains("did not respond within 2s"), "{silent}");
         let nobody = metrics(&*env.network, "127.0.0.1:1").await.unwrap_err();
-        assert!(nobody.contains("cannot be read"), "{nobody}");
+        assert!(nobody.contains("failed to read"), "{nobody}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_page_is_asked_for_and_read_to_its_end() {
+    async fn metrics_page_is_requested_and_read_in_full() {
         let env = memory::env(1);
         let mut listener = env
             .network
@@ -104,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_page_that_is_cut_is_no_page() {
+    async fn oversized_page_is_rejected() {
         let env = memory::env(1);
         let mut listener = env
             .network
@@ -118,7 +124,7 @@ mod tests {
             let serving = async {
                 let (mut connection, _) = listener.accept().await.unwrap();
                 connection.write_all(head).await.unwrap();
-                // Whoever has read enough hangs up.
+                // The client closes the connection once it reaches the size limit.
                 let _ = connection.write_all(&vec![b'x'; rows]).await;
                 let _ = connection.shutdown().await;
             };

@@ -1,8 +1,9 @@
-//! A node's part of a support bundle.
-//! Promise: bounded in bytes and time, and what is not in it is named with the reason; no message's text and
-//! no secret is in it: it is made of the node's own figures, of the configuration, which holds none, and of log
-//! lines, in which no text of a conversation is written.
-//! Not here: the cluster's part and the bundle itself (`cli`).
+//! Collects this node's part of a support bundle.
+//!
+//! Collection is bounded in size and time, and every missing file is listed with a reason. The
+//! result contains no message text or secrets: it consists of the node's metrics, its configuration
+//! (which holds no secrets) and its log lines (which never include conversation text). The CLI adds
+//! the cluster-wide data and assembles the bundle.
 
 use std::future::Future;
 use std::path::Path;
@@ -16,10 +17,10 @@ use super::{HandsParts, page};
 use crate::config::Config;
 use crate::doors::millis;
 
-/// A disk that does not answer is left out after this: the others of the bundle must not wait for it.
+/// Timeout for the free space query, so that a hung disk does not block the rest of the bundle.
 const DISK_WAIT: Duration = Duration::from_secs(2);
 
-/// The part of this node: its files, and what could not be had of them.
+/// Collects this node's files and lists those that could not be collected.
 pub(super) async fn of(parts: &HandsParts) -> GetNodeReportResponse {
     let mut files = vec![
         json_file("node.json", &node(parts)),
@@ -49,15 +50,15 @@ pub(super) async fn of(parts: &HandsParts) -> GetNodeReportResponse {
 
 fn log(parts: &HandsParts) -> Result<Vec<u8>, String> {
     let logs = parts.logs.as_ref();
-    let logs = logs.ok_or("the node's log is not its own to read")?;
+    let logs = logs.ok_or("this node does not control the process's logging")?;
     let (lines, dropped) = logs.ring.text();
-    Ok(format!("# {dropped} earlier lines are not kept\n{lines}").into_bytes())
+    Ok(format!("# {dropped} earlier lines were dropped\n{lines}").into_bytes())
 }
 
 async fn metrics(parts: &HandsParts) -> Result<Vec<u8>, String> {
-    // Where the port was bound, not where the configuration asks for it: that may be any free port.
+    // Use the bound address, because the configuration may request an ephemeral port.
     let address = parts.addresses.admin;
-    let address = address.ok_or("the node has no port for whoever looks after it")?;
+    let address = address.ok_or("the admin port (listen.admin) is disabled")?;
     page::metrics(&*parts.env.network, &address.to_string()).await
 }
 
@@ -94,7 +95,7 @@ fn node(parts: &HandsParts) -> Value {
     })
 }
 
-/// Every key with its value and where it came from.
+/// Returns every configuration key with its value, its source and whether it can be reloaded.
 fn config(parts: &HandsParts) -> Value {
     let key = |(key, value, origin): (String, String, crate::config::Origin)| {
         let live = Config::is_live(&key);
@@ -118,7 +119,7 @@ async fn disk_of(
     match timeout(DISK_WAIT, asked).await {
         Ok(Ok(free)) => Ok(text_of(&json!({"dataDir": dir, "freeBytes": free}))),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("the disk did not answer within {DISK_WAIT:?}")),
+        Err(_) => Err(format!("the disk did not respond within {DISK_WAIT:?}")),
     }
 }
 
@@ -127,12 +128,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_disk_that_is_stuck_is_named_and_not_waited_for() {
+    async fn hung_disk_times_out_and_is_reported() {
         let begun = tokio::time::Instant::now();
         let stuck = disk_of("/data", std::future::pending()).await;
         assert_eq!(begun.elapsed(), DISK_WAIT);
         let why = stuck.unwrap_err();
-        assert!(why.contains("did not answer within 2s"), "{why}");
+        assert!(why.contains("did not respond within 2s"), "{why}");
         let answered = disk_of("/data", std::future::ready(Ok(7))).await.unwrap();
         assert!(
             String::from_utf8(answered)

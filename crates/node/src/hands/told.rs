@@ -1,6 +1,6 @@
-//! What a node tells an operator, as the API's messages have it.
-//! Promise: total; values of the configuration stand as TOML.
-//! Not here: what is told (`mod`, `report`).
+//! Converts log levels, configuration changes and configuration errors to their API messages.
+//!
+//! The conversions cannot fail. Configuration values are formatted as TOML.
 
 use pb::api::v1 as api;
 

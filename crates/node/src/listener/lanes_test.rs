@@ -1,4 +1,5 @@
-//! Claims about the port for nodes: which lane serves a connection, what it reaches, who is refused.
+//! Tests for the peer port: which executor serves a connection, which services it can reach, and
+//! which connections are refused.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +28,7 @@ use tower::service_fn;
 
 use super::{Bounds, Callers, Served, Server};
 
-/// Names of the threads that did something.
+/// Names of the threads that performed I/O.
 type Seen = Arc<Mutex<BTreeSet<String>>>;
 
 fn note(seen: &Seen) {
@@ -36,7 +37,7 @@ fn note(seen: &Seen) {
         .insert(thread.name().unwrap_or_default().to_owned());
 }
 
-/// A listener whose connections note the threads that read and write after the first bytes.
+/// A listener whose connections record the threads that read and write after the preamble.
 struct WatchedPort {
     inner: Box<dyn Listener>,
     seen: Seen,
@@ -62,7 +63,7 @@ struct Watched {
 
 impl Conn for Watched {
     fn moved_here(self: Box<Self>) -> io::Result<BoxConn> {
-        // The first bytes were read before.
+        // Ignore the thread that read the preamble.
         self.seen.lock().clear();
         let seen = self.seen;
         let inner = self.inner.moved_here()?;
@@ -100,7 +101,7 @@ impl AsyncWrite for Watched {
     }
 }
 
-/// A port for nodes whose two lanes serve the same harmless service.
+/// Starts a peer listener that serves the health service on both executors.
 async fn port(env: &Env, seen: &Seen) -> (Server, SocketAddr) {
     let (_, health) = tonic_health::server::health_reporter();
     let callers = Callers::Nodes {
@@ -142,7 +143,7 @@ async fn channel(network: &Arc<dyn Network>, address: SocketAddr, purpose: Purpo
 }
 
 #[test]
-fn each_lane_reads_and_writes_its_own_connections_and_no_others() {
+fn each_executor_does_io_only_for_its_own_connections() {
     let threads = Threads {
         raft: 1,
         edge: 2,
@@ -153,7 +154,8 @@ fn each_lane_reads_and_writes_its_own_connections_and_no_others() {
     for (purpose, lane) in [(Purpose::Forwarding, "edge"), (Purpose::Consensus, "raft")] {
         let seen = Seen::default();
         let (env, watched) = (env.clone(), seen.clone());
-        // Listening on the lane that accepts, as a bad case: the socket is watched there at first.
+        // Listen on the accepting executor. This is the worst case, because the socket is first
+        // registered there.
         let asking = production.env().raft.spawn("test", async move {
             let (server, address) = port(&env, &watched).await;
             let channel = channel(&env.network, address, purpose).await;
@@ -171,7 +173,7 @@ fn each_lane_reads_and_writes_its_own_connections_and_no_others() {
     production.shutdown(Duration::from_secs(1));
 }
 
-/// The two services of a node, as far as reaching them goes.
+/// Stub implementation of the Raft and forwarding services, for testing reachability.
 struct Reached;
 
 type Nothing<T> = futures::stream::Empty<Result<T, Status>>;
@@ -215,7 +217,7 @@ impl rpc::raft::v1::forward_service_server::ForwardService for Reached {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_reaches_the_services_of_its_purpose_and_no_others() {
+async fn connection_reaches_only_the_services_of_its_purpose() {
     use rpc::raft::v1::forward_service_server::ForwardServiceServer;
     use rpc::raft::v1::raft_service_server::RaftServiceServer;
     let env = memory::env(1);
@@ -250,7 +252,7 @@ async fn a_connection_reaches_the_services_of_its_purpose_and_no_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_says_no_purpose_of_this_version_is_cut_off_at_once_and_who_is_silent_in_time() {
+async fn invalid_preamble_is_closed_immediately_and_a_missing_one_times_out() {
     let env = memory::env(1);
     let (server, address) = port(&env, &Seen::default()).await;
     let mut newer = *b"antiphon\0\0\0\x02\0\0\0\x01";
@@ -267,7 +269,7 @@ async fn whoever_says_no_purpose_of_this_version_is_cut_off_at_once_and_who_is_s
         let mut stranger = env.network.dial(&address.to_string()).await.unwrap();
         stranger.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
-        // A reset and an end are both an end.
+        // Either a reset or EOF means that the connection was closed.
         let _ = stranger.read_to_end(&mut answer).await;
         assert!(answer.is_empty());
         assert_eq!(start.elapsed(), Duration::ZERO);
@@ -281,5 +283,5 @@ async fn whoever_says_no_purpose_of_this_version_is_cut_off_at_once_and_who_is_s
         assert!(answer.is_empty());
         assert_eq!(start.elapsed(), Bounds::peers().handshake_wait);
     }
-    assert_eq!(server.open(), 0, "nothing is left of them");
+    assert_eq!(server.open(), 0, "no connection should remain open");
 }

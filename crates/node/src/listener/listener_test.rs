@@ -1,4 +1,4 @@
-//! Claims about the listener.
+//! Tests for the listener's limits, timeouts and drain.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -66,7 +66,7 @@ async fn is_closed(connection: &mut BoxConn) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_says_nothing_is_closed_after_the_handshake_time() {
+async fn idle_connection_is_closed_after_the_handshake_timeout() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
     let mut silent = env.network.dial(&address.to_string()).await.unwrap();
@@ -76,7 +76,7 @@ async fn a_connection_that_says_nothing_is_closed_after_the_handshake_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_beyond_the_limit_is_closed_at_once() {
+async fn connection_over_the_limit_is_closed_immediately() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
     let _first = env.network.dial(&address.to_string()).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_connection_beyond_the_limit_is_closed_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_limit_moves_while_the_listener_serves() {
+async fn connection_limit_can_change_at_runtime() {
     let env = memory::env(1);
     let (server, address) = server(&env, bounds()).await;
     let dial = || async { env.network.dial(&address.to_string()).await.unwrap() };
@@ -100,7 +100,7 @@ async fn the_limit_moves_while_the_listener_serves() {
     server.adjust(room(1));
     let mut third = dial().await;
     assert!(is_closed(&mut third).await);
-    // What is open already goes on, until it ends by itself.
+    // Connections that are already open are not affected.
     second.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
     assert_eq!(server.open(), 2);
     server.adjust(room(3));
@@ -110,12 +110,12 @@ async fn the_limit_moves_while_the_listener_serves() {
     assert_eq!(
         start.elapsed(),
         Duration::from_secs(5),
-        "it had room and said nothing"
+        "the connection should be accepted and then time out"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn half_a_request_is_not_waited_for_for_ever() {
+async fn incomplete_request_times_out() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
     let mut slow = env.network.dial(&address.to_string()).await.unwrap();
@@ -132,7 +132,7 @@ async fn half_a_request_is_not_waited_for_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_beyond_those_of_its_connection_is_refused_with_a_reason_and_a_hint() {
+async fn call_over_the_connection_limit_is_refused_with_a_reason_and_retry_hint() {
     let env = memory::env(1);
     let bounds = Bounds {
         calls: 1,
@@ -141,7 +141,7 @@ async fn a_call_beyond_those_of_its_connection_is_refused_with_a_reason_and_a_hi
     let (_server, address) = server(&env, bounds).await;
     let channel = link::connect(env.network.clone(), address.to_string(), None).await;
     let channel = channel.unwrap();
-    // Its message never comes.
+    // This call never sends its request message.
     let mut slow = Grpc::new(channel.clone());
     slow.ready().await.unwrap();
     let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
@@ -152,18 +152,18 @@ async fn a_call_beyond_those_of_its_connection_is_refused_with_a_reason_and_a_hi
     let check = other.check(HealthCheckRequest::default());
     let refused = tokio::select! {
         biased;
-        _ = slow => panic!("it has not been asked yet"),
+        _ = slow => panic!("the call without a request should stay pending"),
         refused = check => refused.unwrap_err(),
     };
     let details = refused.get_error_details();
-    let info = details.error_info().expect("a reason");
+    let info = details.error_info().expect("the refusal should have a reason");
     assert_eq!(info.reason, "RESOURCE_EXHAUSTED");
     assert_eq!(info.metadata["limit"], "1");
     assert!(details.retry_info().is_some());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_ends_at_its_deadline_although_a_connection_goes_on() {
+async fn drain_ends_at_its_deadline_despite_an_open_connection() {
     let env = memory::env(1);
     let (server, address) = server(&env, bounds()).await;
     let mut lasting = env.network.dial(&address.to_string()).await.unwrap();
@@ -182,12 +182,12 @@ async fn a_drain_ends_at_its_deadline_although_a_connection_goes_on() {
     assert!(start.elapsed() <= Duration::from_secs(2));
     assert!(
         env.network.dial(&address.to_string()).await.is_err(),
-        "nothing is accepted any more"
+        "new connections should be refused"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn http_1_is_told_apart_from_http_2() {
+async fn http_1_is_distinguished_from_http_2() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
     let mut plain = env.network.dial(&address.to_string()).await.unwrap();
@@ -204,7 +204,7 @@ async fn http_1_is_told_apart_from_http_2() {
     );
 }
 
-/// A service whose calls are never answered, beside what is counted of them.
+/// Returns a service that never responds, and its RPC metrics.
 fn silent() -> (Routes, Arc<RpcMetrics>) {
     let metrics = Arc::new(RpcMetrics::new().unwrap());
     let never = tower::service_fn(|_: http::Request<_>| {
@@ -215,7 +215,7 @@ fn silent() -> (Routes, Arc<RpcMetrics>) {
     (Routes::from(router.fallback_service(counted)), metrics)
 }
 
-/// Calls of `Send` by how they ended.
+/// Returns the number of `Send` calls for each status code.
 fn sends(metrics: &RpcMetrics) -> Vec<(&'static str, u64)> {
     let send = metrics.methods().find(|known| known.method == "Send");
     send.unwrap().ended().collect()
@@ -225,7 +225,7 @@ const SEND: &[u8] = b"POST /antiphon.api.v1.ConversationService/Send HTTP/1.1\r\
     content-type: application/grpc\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_the_listener_ends_is_counted_as_what_its_client_is_told() {
+async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
     let served = (routes, Some(metrics.clone()));
@@ -237,10 +237,10 @@ async fn a_call_that_the_listener_ends_is_counted_as_what_its_client_is_told() {
     caller.read_to_end(&mut answer).await.unwrap();
     assert_eq!(start.elapsed(), api::limits::SERVER_CALL_WAIT);
     let answer = String::from_utf8_lossy(&answer).into_owned();
-    // UNKNOWN: it may have been done.
+    // The status is UNKNOWN because the call may have been executed.
     assert!(answer.contains("grpc-status: 2"), "{answer}");
     assert_eq!(sends(&metrics), [("UNKNOWN", 1)]);
-    // A client that hangs up is another matter.
+    // A call whose client disconnects is counted as canceled instead.
     let mut leaving = env.network.dial(&address.to_string()).await.unwrap();
     leaving.write_all(SEND).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -250,7 +250,7 @@ async fn a_call_that_the_listener_ends_is_counted_as_what_its_client_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_beyond_those_that_a_connection_may_have_is_counted_as_refused() {
+async fn call_over_the_connection_limit_is_counted_as_refused() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
     let none = Bounds {

@@ -1,9 +1,12 @@
-//! A listener of the node: its own accept loop, the limits that the libraries leave open, a drain
-//! that ends.
-//! Promise: the number of connections, of their streams and of their calls is bounded; a
-//! connection that says nothing is closed; a connection between nodes is served by the lane of its
-//! purpose and reaches the services of that lane alone; at the drain's deadline nothing is left.
-//! Not here: the services (`api`, `raft`, `doors::serve`).
+//! A network listener with its own accept loop, resource limits that the HTTP libraries do not
+//! enforce, and a graceful drain with a deadline.
+//!
+//! The numbers of connections, and of streams and calls per connection, are bounded. A connection
+//! that sends nothing is closed. A node-to-node connection runs on the executor for the purpose in
+//! its preamble and can reach only that executor's services. No connection outlives the drain
+//! deadline.
+//!
+//! The services are defined in the `api`, `raft` and `forward` crates.
 
 mod preface;
 
@@ -37,46 +40,51 @@ use tower::Service as _;
 
 use self::preface::{Prefaced, Spoken};
 
-/// Pause after an accept that failed, for instance for want of file descriptors.
+/// Delay after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Between two warnings of connections that are no nodes of this version: each dials again and again.
+/// Minimum interval between warnings about connections with an invalid preamble. Such callers
+/// usually redial in a loop.
 const REFUSED_TOLD_EVERY: Duration = Duration::from_secs(10);
-/// Spread of a connection's age, so that clients do not come back all at once.
+/// Jitter applied to the maximum connection age, so that clients do not all reconnect together.
 const AGE_SPREAD: f64 = 0.1;
-/// Age of a connection of the admin listener: a monitor keeps one.
+/// Maximum age of a connection to the admin listener. Monitoring systems keep their connection
+/// open.
 const ADMIN_AGE: Duration = Duration::from_secs(3_600);
-/// Bytes that one connection may have on its way out.
+/// Size of a connection's send buffer, in bytes.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// The bounds of a listener.
+/// Limits and timeouts of a listener.
 #[derive(Debug, Clone)]
 pub(crate) struct Bounds {
-    /// Connections at a time.
+    /// Maximum number of concurrent connections.
     pub(crate) connections: usize,
-    /// HTTP/2 streams of one connection.
+    /// Maximum number of concurrent HTTP/2 streams per connection.
     pub(crate) streams: u32,
-    /// Calls of one connection under way; streams count until they have begun.
+    /// Maximum number of calls in flight per connection. A streaming call counts until its response
+    /// starts.
     pub(crate) calls: usize,
-    /// How long a call may take with the reading of its request, before a stream has begun.
+    /// Timeout for a call, including reading its request. For a streaming call, it applies until
+    /// the response starts.
     pub(crate) call_wait: Duration,
-    /// Resets by our own errors before a connection is closed.
+    /// Maximum number of locally generated HTTP/2 error resets before a connection is closed.
     pub(crate) local_resets: usize,
-    /// Bytes of a request's header list.
+    /// Maximum size of a request's header list, in bytes.
     pub(crate) header_bytes: u32,
-    /// Flow-control window of a stream and of a connection, bytes.
+    /// HTTP/2 flow-control window of each stream and each connection, in bytes.
     pub(crate) window_bytes: u32,
-    /// HTTP/2 ping to a silent client.
+    /// Interval between HTTP/2 keepalive pings to an idle client.
     pub(crate) keepalive_every: Duration,
-    /// Without an answer for this long it is gone.
+    /// The connection is closed if a ping is not answered within this time.
     pub(crate) keepalive_wait: Duration,
-    /// From accepting until the client has said which protocol it speaks.
+    /// Maximum time from accepting a connection until its protocol is identified.
     pub(crate) handshake_wait: Duration,
-    /// A connection is asked to be made anew after this.
+    /// Maximum connection age, after which the connection is closed gracefully so that the client
+    /// reconnects.
     pub(crate) age: Option<Duration>,
 }
 
 impl Bounds {
-    /// For clients.
+    /// Returns the limits for the client API listener.
     pub(crate) fn api(connections: usize, age: Duration) -> Self {
         Self {
             connections,
@@ -93,7 +101,8 @@ impl Bounds {
         }
     }
 
-    /// For a monitor or two and a person who looks: a page each.
+    /// Returns the limits for the admin listener, which serves single pages to a few monitoring
+    /// systems and operators.
     pub(crate) fn admin() -> Self {
         Self {
             connections: 16,
@@ -105,7 +114,8 @@ impl Bounds {
         }
     }
 
-    /// For other nodes: four connections from each of 64, and as many that are ending.
+    /// Returns the limits for the peer listener: four connections from each of 64 nodes, and as
+    /// many again that are closing.
     pub(crate) fn peers() -> Self {
         Self {
             connections: 512,
@@ -123,19 +133,21 @@ impl Bounds {
     }
 }
 
-/// The bounds that may change while a listener serves.
+/// The limits that can be changed while a listener is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Room {
-    /// Connections at a time; those above it that are open already go on.
+    /// Maximum number of concurrent connections. Lowering it does not close connections that are
+    /// already open.
     pub(crate) connections: usize,
-    /// A connection that is accepted from now on is asked to be made anew after this.
+    /// Maximum connection age. A change applies only to connections that are accepted afterward.
     pub(crate) age: Option<Duration>,
 }
 
-/// Connections of any listener: the largest value of `limits.connections`.
+/// Upper bound on the connections of any listener, and the largest valid value of
+/// `limits.connections`.
 const CONNECTIONS_MAX: usize = 65_536;
 
-/// A listener that serves.
+/// Handle to a running listener.
 pub(crate) struct Server {
     connections: Arc<Semaphore>,
     room: watch::Sender<Room>,
@@ -144,30 +156,31 @@ pub(crate) struct Server {
     cutting: StopSource,
 }
 
-/// Services and the lane that serves them: connections, frames and calls.
+/// A set of services and the executor that runs their connections and calls.
 #[derive(Clone)]
 pub(crate) struct Served {
     pub(crate) routes: Routes,
-    /// Where calls are counted that the listener answers itself; the services count the others.
+    /// Metrics for calls that the listener refuses itself. The services record all other calls.
     pub(crate) calls: Option<Arc<RpcMetrics>>,
     pub(crate) lane: Lane,
 }
 
-/// Who connects to a listener.
+/// The kind of caller that a listener accepts, with the services to offer.
 pub(crate) enum Callers {
-    /// Clients.
+    /// API or admin clients.
     Clients(Served),
-    /// Other nodes, whose connections say what they are for.
+    /// Other nodes, whose connections state their purpose in a preamble.
     Nodes {
-        /// Taken by the lane that accepts.
+        /// Raft traffic, which is served on the accepting executor.
         consensus: Served,
-        /// Moved to their own lane before anything is decoded: clients' load stays there.
+        /// Forwarded client traffic. These connections move to their own executor before any
+        /// decoding, which isolates Raft from client load.
         forwarding: Served,
     },
 }
 
 impl Callers {
-    /// The lane that accepts.
+    /// Returns the executor that runs the accept loop.
     fn accepting(&self) -> &Lane {
         match self {
             Self::Clients(served) => &served.lane,
@@ -183,12 +196,12 @@ struct Shared {
     random: Random,
     leaving: Stop,
     cutting: Stop,
-    /// When a connection was last refused with a warning.
+    /// Throttles warnings about refused connections.
     told: Seldom,
 }
 
 impl Server {
-    /// Serves `callers` on `listener`.
+    /// Starts accepting connections on `listener` and serving `callers`.
     pub(crate) fn start(
         listener: Box<dyn Listener>,
         callers: Callers,
@@ -223,22 +236,22 @@ impl Server {
         }
     }
 
-    /// Goes on with these bounds.
+    /// Updates the limits of the running listener.
     pub(crate) fn adjust(&self, room: Room) {
         self.room.send_replace(room);
     }
 
-    /// Takes no further connections.
+    /// Stops accepting new connections.
     pub(crate) fn stop_accepting(&self) {
         self.accepting.stop();
     }
 
-    /// Connections open now.
+    /// Returns the number of open connections.
     pub(crate) fn open(&self) -> usize {
         CONNECTIONS_MAX - self.connections.available_permits()
     }
 
-    /// Asks every connection to finish what is under way, and cuts at `until` what is left.
+    /// Shuts down all connections gracefully, and closes those that are still open at `until`.
     pub(crate) async fn drain(&self, until: Instant) {
         self.stop_accepting();
         self.leaving.stop();
@@ -249,13 +262,13 @@ impl Server {
         {
             tracing::warn!(
                 connections = self.open(),
-                "connections are cut at the drain's deadline"
+                "drain deadline reached; closing the remaining connections"
             );
         }
         self.cut();
     }
 
-    /// Drops every connection.
+    /// Stops accepting and closes all connections immediately.
     pub(crate) fn cut(&self) {
         self.accepting.stop();
         self.cutting.stop();
@@ -278,12 +291,13 @@ async fn accept(
         let (connection, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a connection was not accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        // No other task takes permits, so that the count holds until this one is taken.
+        // No other task acquires permits, so the count cannot rise between this check and the
+        // acquire.
         let limit = shared.room.borrow().connections.min(CONNECTIONS_MAX);
         let has_room = CONNECTIONS_MAX - open.available_permits() < limit;
         let permit = match has_room {
@@ -292,7 +306,7 @@ async fn accept(
         };
         let Some(permit) = permit else {
             if !full {
-                tracing::warn!(limit, "further connections are closed at once");
+                tracing::warn!(limit, "connection limit reached; closing new connections");
             }
             full = true;
             continue;
@@ -309,24 +323,25 @@ async fn accept(
         let lane = shared.callers.accepting();
         match &shared.callers {
             Callers::Clients(served) => lane.spawn("connection", arrived.serve(served.clone())),
-            Callers::Nodes { .. } => lane.spawn("connection of a node", arrived.sort()),
+            Callers::Nodes { .. } => lane.spawn("peer connection", arrived.sort()),
         }
         .detach();
     }
 }
 
-/// A connection that has said nothing yet.
+/// An accepted connection whose protocol is not known yet.
 struct Arrived {
     connection: BoxConn,
     from: SocketAddr,
-    /// It must have said what it speaks by then.
+    /// Deadline for identifying the protocol.
     by: Instant,
     shared: Arc<Shared>,
     permit: OwnedSemaphorePermit,
 }
 
 impl Arrived {
-    /// Hears what a node's connection is for and hands it to the lane of that.
+    /// Reads the preamble of a node-to-node connection and serves it on the executor for its
+    /// purpose.
     async fn sort(mut self) {
         let Callers::Nodes {
             consensus,
@@ -350,10 +365,10 @@ impl Arrived {
                     .detach();
             }
             Ok(Err(PurposeError::Ended(error))) => {
-                tracing::debug!(%error, "a connection ended before it spoke");
+                tracing::debug!(%error, "connection closed before sending a preamble");
             }
             Ok(Err(reason)) => self.shared.refuse(self.from, &reason),
-            Err(_) => tracing::debug!("a connection said nothing and is closed"),
+            Err(_) => tracing::debug!("closing a connection that sent no preamble in time"),
         }
     }
 
@@ -361,7 +376,7 @@ impl Arrived {
         match self.connection.moved_here() {
             Ok(connection) => self.connection = connection,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not change its lane and is closed");
+                tracing::warn!(%error, "failed to move a connection to its executor; closing it");
                 return;
             }
         }
@@ -388,8 +403,8 @@ impl Arrived {
                 Ok(Ok((Spoken::Http1, connection))) => {
                     serve_http1(connection, &shared, served).await;
                 }
-                Ok(Err(error)) => tracing::debug!(%error, "a connection ended before it spoke"),
-                Err(_) => tracing::debug!("a connection said nothing and is closed"),
+                Ok(Err(error)) => tracing::debug!(%error, "connection closed before its protocol was identified"),
+                Err(_) => tracing::debug!("closing a connection that did not identify its protocol in time"),
             },
         }
         drop(permit);
@@ -397,26 +412,29 @@ impl Arrived {
 }
 
 impl Shared {
-    /// Says why a connection to the port for nodes is closed.
+    /// Logs why a connection to the peer port was refused. Warnings are throttled.
     fn refuse(&self, from: SocketAddr, reason: &PurposeError) {
         if self.told.is_due(REFUSED_TOLD_EVERY) {
-            tracing::warn!(%from, %reason, "a connection to the port for nodes is refused");
+            tracing::warn!(%from, %reason, "refused a connection to the peer port");
         } else {
-            tracing::debug!(%from, %reason, "a connection to the port for nodes is refused");
+            tracing::debug!(%from, %reason, "refused a connection to the peer port");
         }
     }
 }
 
-/// What is asked of a connection from outside.
+/// A request to close a connection.
 enum Asked {
-    /// The node leaves, or the connection is old: it ends when what is under way is done.
+    /// Close once the calls in flight have finished. Used when the node drains or the connection
+    /// reaches its maximum age.
     Leave,
-    /// It ends now.
+    /// Close immediately.
     Cut,
 }
 
-/// What may be asked of a connection. Only what has come is looked at: each wait by itself takes a lock that
-/// all connections share whenever it is polled, and a busy connection is polled for every frame.
+/// Returns the close signals of a connection.
+///
+/// `FuturesUnordered` polls only the signals that have fired. Polling a signal takes a lock that
+/// all connections share, and a busy connection is polled for every frame.
 fn asked(shared: &Shared) -> FuturesUnordered<BoxFuture<'_, Asked>> {
     let cut = shared.cutting.stopped().map(|()| Asked::Cut);
     let leave = shared.leaving.stopped().map(|()| Asked::Leave);
@@ -426,7 +444,8 @@ fn asked(shared: &Shared) -> FuturesUnordered<BoxFuture<'_, Asked>> {
         .collect()
 }
 
-/// Drives a connection until it ends; asks it to end when the node leaves or it is old.
+/// Drives a connection to completion. Starts a graceful shutdown when the node drains or the
+/// connection reaches its maximum age.
 macro_rules! drive {
     ($connection:expr, $shared:expr) => {{
         let mut connection = std::pin::pin!($connection);
@@ -442,7 +461,7 @@ macro_rules! drive {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a connection broke");
+            tracing::debug!(%error, "connection failed");
         }
     }};
 }
@@ -491,10 +510,10 @@ async fn age(shared: &Shared) {
     }
 }
 
-/// What a call is answered with.
+/// The result of one HTTP call.
 type Answered = Result<Response<Body>, Infallible>;
 
-/// What one connection's calls are answered with.
+/// Handles the calls of one connection and enforces their concurrency limit and timeout.
 #[derive(Clone)]
 struct Answering {
     routes: Routes,
@@ -515,16 +534,17 @@ impl Answering {
         }
     }
 
-    /// One call. Boxed: the task of a stream keeps the room that its answer took, for as long as it is on.
+    /// Handles one call. The future is boxed, because a stream's task would otherwise keep its
+    /// memory for the lifetime of the stream.
     fn answering(self, request: Request<Incoming>) -> BoxFuture<'static, Answered> {
         self.answer(request).boxed()
     }
 
-    /// One call, unless its connection has too many under way. Whoever sends half a request holds nothing
-    /// for long.
+    /// Handles one call, or refuses it if the connection has too many in flight. The timeout keeps
+    /// an incomplete request from holding resources.
     async fn answer(mut self, mut request: Request<Incoming>) -> Answered {
         let Ok(_permit) = self.calls.try_acquire() else {
-            let refused = api::errors::exhausted("calls of this connection", self.limit);
+            let refused = api::errors::exhausted("concurrent calls on this connection", self.limit);
             let status = api::errors::status(refused);
             if let Some(counted) = &self.counted {
                 counted.refused(request.uri().path(), status.code());
@@ -538,7 +558,7 @@ impl Answering {
             Ok(answered) => answered,
             Err(_) => {
                 let status = api::errors::status(api::errors::outcome_unknown());
-                // The service is dropped after this, and counts what the client is told.
+                // The service's future is dropped next, and records this status in the metrics.
                 verdict.give(status.code());
                 Ok(status.into_http())
             }
@@ -546,7 +566,7 @@ impl Answering {
     }
 }
 
-/// Lets hyper start tasks on a lane.
+/// Adapter that lets hyper spawn tasks on one of the node's executors.
 #[derive(Clone)]
 struct LaneExecutor {
     lane: Lane,

@@ -1,6 +1,7 @@
-//! Which protocol a new connection speaks, told by its first bytes.
-//! Promise: reads at most the 24 bytes of the HTTP/2 preface, and gives them back to be read again.
-//! Not here: the protocols (`hyper`), the time allowed (`mod`).
+//! Detects whether a new connection uses HTTP/1 or HTTP/2 from its first bytes.
+//!
+//! At most the 24 bytes of the HTTP/2 preface are read, and they are replayed to the protocol
+//! implementation in `hyper`. The parent module applies the timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -10,23 +11,23 @@ use bytes::{Buf, Bytes};
 use runtime::BoxConn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// How every HTTP/2 connection begins.
+/// The connection preface that every HTTP/2 client sends first.
 const HTTP2_PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// What a connection speaks.
+/// The HTTP version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spoken {
     Http2,
     Http1,
 }
 
-/// A connection whose first bytes were read ahead.
+/// A connection that replays the bytes that were read for protocol detection.
 pub(super) struct Prefaced {
     head: Bytes,
     rest: BoxConn,
 }
 
-/// Reads until it is certain which protocol is spoken.
+/// Reads just enough bytes to identify the protocol. Fails if the connection closes first.
 pub(super) async fn read(mut connection: BoxConn) -> io::Result<(Spoken, Prefaced)> {
     let mut head = [0_u8; HTTP2_PREFACE.len()];
     let mut len = 0;

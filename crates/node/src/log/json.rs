@@ -1,7 +1,8 @@
-//! Log lines as JSON: one object a line, the same keys first in each.
-//! Promise: `ts`, `level`, `target` and `message` stand in every line, `site`, `node`, `cell` and `trace_id`
-//! where they are known; no key comes twice.
-//! Not here: which lines are written (`log`), text for people.
+//! JSON log format: one object per line, with the common keys first.
+//!
+//! Every line has `ts`, `level`, `target` and `message`. It also has `site`, `node`, `cell` and
+//! `trace_id` when they are known. No key appears twice. The parent module handles filtering and
+//! the text format.
 
 use std::fmt::{self, Write as _};
 
@@ -16,16 +17,17 @@ use tracing_subscriber::registry::LookupSpan;
 use super::Place;
 use crate::control::CONTROL_NAME;
 
-/// What a line says of where it comes from, after its message.
+/// The context keys, which are written after the message.
 const CONTEXT: [&str; 4] = ["site", "node", "cell", "trace_id"];
-/// What no field of an event may be called, because it stands in every line.
+/// The keys that every line has. Event fields cannot use these names.
 const HEAD: [&str; 4] = ["ts", "level", "target", "message"];
-/// Before a field whose name is taken.
+/// The prefix added to an event field whose name is reserved.
 const ABOUT: &str = "about_";
 
-/// Writes events as JSON; spans' fields must be formatted as JSON as well.
+/// Formats events as JSON. Span fields must also be formatted as JSON.
 pub(super) struct JsonLines {
-    /// The process's one node; empty names where it is several, whose lanes say it.
+    /// The site and node of the process. Empty if the process runs several nodes, in which case
+    /// each executor's span supplies them.
     pub(super) place: Place,
 }
 
@@ -65,7 +67,7 @@ where
                 write!(out, ",\"{key}\":{value}")?;
             }
         }
-        // What other spans say comes before what the event says of the same name.
+        // An event field overrides a span field with the same name.
         known.extend(said.fields);
         for (key, value) in known {
             write!(out, ",{}:{value}", Value::from(key))?;
@@ -75,7 +77,7 @@ where
 }
 
 impl JsonLines {
-    /// What is known before any span is asked.
+    /// Returns the process-wide context fields, before span fields are added.
     fn known(&self) -> Map<String, Value> {
         let named = [("site", &self.place.site), ("node", &self.place.node)];
         let known = named.into_iter().filter(|(_, name)| !name.is_empty());
@@ -85,12 +87,12 @@ impl JsonLines {
     }
 }
 
-/// The fields of a span as they were formatted.
+/// Parses the JSON-formatted fields of a span.
 fn object(json: &str) -> Map<String, Value> {
     serde_json::from_str(json).unwrap_or_default()
 }
 
-/// What an event says.
+/// The message and fields collected from an event.
 #[derive(Default)]
 struct Said {
     message: String,
@@ -115,8 +117,8 @@ impl Said {
         self.fields.insert(name, value);
     }
 
-    /// Moves what the event says of its cell and trace to where every line has it. A group that is not the
-    /// control group is a cell.
+    /// Moves the event's `cell` and `trace_id` fields into the context. A `group` other than the
+    /// control group is logged as `cell`.
     fn name_the_cell(&mut self, known: &mut Map<String, Value>) {
         for key in ["cell", "trace_id"] {
             if let Some(value) = self.fields.remove(key) {
@@ -155,7 +157,8 @@ impl Visit for Said {
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let mut text = String::new();
-        // Writing to a string fails only if the value itself refuses to be shown: what came is kept.
+        // Writing to a string fails only if the value's `Debug` implementation fails. Keep the
+        // partial output.
         let _ = write!(text, "{value:?}");
         self.note(field, Value::from(text));
     }

@@ -1,7 +1,8 @@
-//! The log's filter: reading it, and changing it while the process runs.
-//! Promise: a filter that cannot be read says which part of it is wrong; a change made by hand ends by
-//! itself, so that a forgotten `trace` does not fill a disk.
-//! Not here: the form of lines (`log`), who asks (`hands`), waiting for the end (`hands`).
+//! Parses the log filter and changes it at runtime.
+//!
+//! An invalid filter is reported with the offending directive. A manual override expires
+//! automatically, so a forgotten `trace` level cannot fill the disk. The node's `admin` module
+//! handles override requests and runs the expiry timer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,32 +17,34 @@ use tracing_subscriber::{EnvFilter, Registry, reload};
 
 use super::LogError;
 
-/// Bytes of a filter: twenty modules with their levels.
+/// Maximum filter length in bytes, enough for about twenty module directives.
 const FILTER_BYTES_MAX: usize = 512;
-/// Parts of a filter; each is compared with each call site once.
+/// Maximum number of directives in a filter. Each is matched once against every call site.
 const PARTS_MAX: usize = 32;
-/// The words for a level.
+/// The valid level names.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-/// What openraft warns of, `raft` says as well, once and in our words.
+/// Suppresses openraft's warnings, because the `raft` crate reports the same conditions once and in
+/// Antiphon's terms.
 const QUIET: &str = "openraft=error";
-/// Crates that carry our calls. Below `info` they describe each frame, which buries what we say: who wants that names them.
+/// The network transport crates. Below `info` they log every frame, which buries the node's own
+/// output, so a filter must name them explicitly to get more detail.
 const CARRIERS: [&str; 6] = ["h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
 
-/// The filter of a process's log. Cheap to clone.
+/// Controls the log filter of the process. Cheap to clone.
 #[derive(Clone)]
 pub struct Levels(Arc<Shared>);
 
 struct Shared {
     handle: reload::Handle<EnvFilter, Registry>,
     state: Mutex<State>,
-    /// What ends the filter set by hand: one for the process, however often it is set.
+    /// The task that expires the manual override. There is at most one per process.
     ending: Mutex<Option<AbortOnDrop<()>>>,
 }
 
 struct State {
     configured: String,
     by_hand: Option<ByHand>,
-    /// Counts changes by hand, so that the end of an earlier one does not end a later one.
+    /// Counts overrides, so the expiry of an earlier override cannot clear a later one.
     changes: u64,
 }
 
@@ -50,24 +53,25 @@ struct ByHand {
     until: Instant,
 }
 
-/// What a log lets through.
+/// The current state of the log filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
-    /// The filter that holds now.
+    /// The active filter.
     pub filter: String,
-    /// The filter of the configuration.
+    /// The filter from the configuration.
     pub configured: String,
-    /// How long the one that holds now goes on before the configured one holds again; `None` when it is
-    /// the configured one.
+    /// The time until the override expires and the configured filter applies again. `None` if there
+    /// is no override.
     pub left: Option<Duration>,
 }
 
-/// A change by hand, to be ended.
+/// Identifies a manual override, so that it can be cleared later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Change(u64);
 
 impl Levels {
-    /// The filter of the configuration, as a filter of a layer and as what changes it.
+    /// Parses the configured filter. Returns it as a reloadable layer filter, with the handle that
+    /// controls it.
     pub(super) fn new(
         configured: &str,
     ) -> Result<(reload::Layer<EnvFilter, Registry>, Self), LogError> {
@@ -85,7 +89,7 @@ impl Levels {
         Ok((filter, Self(Arc::new(shared))))
     }
 
-    /// What the log lets through now.
+    /// Returns the current state of the filter.
     #[must_use]
     pub fn now(&self) -> Level {
         let state = self.0.state.lock();
@@ -104,26 +108,28 @@ impl Levels {
         }
     }
 
-    /// Takes the filter of a new configuration; one set by hand goes on until its end.
+    /// Sets the configured filter after a reload. An active override remains in effect until it
+    /// expires.
     pub(crate) fn configure(&self, filter: &str) -> Result<(), LogError> {
-        let read = read(filter)?;
+        let parsed = read(filter)?;
         let mut state = self.0.state.lock();
         filter.clone_into(&mut state.configured);
         if state.by_hand.is_none() {
-            self.take(read)?;
+            self.take(parsed)?;
         }
         Ok(())
     }
 
-    /// Sets a filter by hand. The caller ends it at the time that it was set for.
+    /// Overrides the filter temporarily. Returns the override's ID and expiry time. The caller must
+    /// clear the override at that time.
     pub(crate) fn set_by_hand(
         &self,
         filter: &str,
         lasts: Duration,
     ) -> Result<(Change, Instant), LogError> {
-        let read = read(filter)?;
+        let parsed = read(filter)?;
         let mut state = self.0.state.lock();
-        self.take(read)?;
+        self.take(parsed)?;
         let until = Instant::now() + lasts;
         state.changes += 1;
         state.by_hand = Some(ByHand {
@@ -133,12 +139,13 @@ impl Levels {
         Ok((Change(state.changes), until))
     }
 
-    /// Takes what will end the filter that was set by hand; what would have ended an earlier one is given up.
+    /// Stores the task that will expire the override, and aborts the task for any earlier override.
     pub(crate) fn ended_by(&self, ending: AbortOnDrop<()>) {
         *self.0.ending.lock() = Some(ending);
     }
 
-    /// Ends what was set by hand: this change alone, or any. Whether there was one to end.
+    /// Clears the override identified by `change`, or any override if `change` is `None`. Returns
+    /// true if one was cleared.
     pub(crate) fn end_by_hand(&self, change: Option<Change>) -> Result<bool, LogError> {
         let mut state = self.0.state.lock();
         let other = change.is_some_and(|change| change.0 != state.changes);
@@ -159,10 +166,10 @@ impl Levels {
     }
 }
 
-/// Reads a filter: a level, or levels of modules, parted by commas.
+/// Parses a filter: a comma-separated list of `LEVEL` and `MODULE=LEVEL` directives.
 ///
 /// # Errors
-/// The part that is wrong, and what may have been meant.
+/// The error names the invalid directive and suggests a correction.
 pub(crate) fn read(text: &str) -> Result<EnvFilter, LogError> {
     let refused = |reason: String| LogError {
         level: text.chars().take(FILTER_BYTES_MAX).collect(),
@@ -171,14 +178,14 @@ pub(crate) fn read(text: &str) -> Result<EnvFilter, LogError> {
     if text.len() > FILTER_BYTES_MAX {
         let bytes = text.len();
         return Err(refused(format!(
-            "it has {bytes} bytes, the limit is {FILTER_BYTES_MAX}"
+            "the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"
         )));
     }
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
     if parts.len() > PARTS_MAX {
         let count = parts.len();
         return Err(refused(format!(
-            "it has {count} parts, the limit is {PARTS_MAX}"
+            "the filter has {count} directives; the limit is {PARTS_MAX}"
         )));
     }
     for part in &parts {
@@ -186,13 +193,14 @@ pub(crate) fn read(text: &str) -> Result<EnvFilter, LogError> {
     }
     let filter = EnvFilter::try_new(parts.join(",")).map_err(|error| refused(error.to_string()))?;
     let quiet = QUIET.parse().ok().filter(|_| !text.contains("openraft"));
-    // Spans that say where a line comes from are on at every level.
+    // Spans that add context to log lines are enabled at every level.
     let said = format!("{LOG_PLACE}=error").parse().ok();
     let added = quiet.into_iter().chain(said).chain(carriers(&parts));
     Ok(added.fold(filter, EnvFilter::add_directive))
 }
 
-/// What holds for those who carry calls where everybody else speaks of details, unless they are named.
+/// Returns directives that cap the transport crates at `info` when the default level is `debug` or
+/// `trace`. Crates that the filter names explicitly are not capped.
 fn carriers(parts: &[&str]) -> impl Iterator<Item = Directive> {
     let is_deep = |part: &&str| {
         ["debug", "trace"]
@@ -210,21 +218,21 @@ fn carriers(parts: &[&str]) -> impl Iterator<Item = Directive> {
     quiet.filter_map(|name| format!("{name}=info").parse().ok())
 }
 
-/// A single word that is no level would be taken for a module, whose every event passes while all else
-/// falls silent.
+/// Validates one directive. A bare word must be a level. Otherwise `EnvFilter` would treat it as a
+/// module name, enable all of that module's events and silence everything else.
 fn check(part: &str) -> Result<(), String> {
     match part.split_once('=') {
-        None if part.is_empty() => Err("a part of it is empty".to_owned()),
+        None if part.is_empty() => Err("the filter has an empty directive".to_owned()),
         None if is_level(part) => Ok(()),
         None => Err(format!(
             "`{part}` is neither a level nor MODULE=LEVEL{}",
             meant(part)
         )),
         Some((module, _)) if !is_module(module) => {
-            Err(format!("in `{part}`, `{module}` is no module's name"))
+            Err(format!("in `{part}`, `{module}` is not a valid module name"))
         }
         Some((_, level)) if !is_level(level) => Err(format!(
-            "in `{part}`, `{level}` is no level{}",
+            "in `{part}`, `{level}` is not a valid level{}",
             meant(level)
         )),
         Some(_) => Ok(()),
@@ -243,7 +251,7 @@ fn is_module(word: &str) -> bool {
 fn meant(word: &str) -> String {
     match nearest(word, LEVELS) {
         Some(level) => format!("; did you mean {level}?"),
-        None => format!("; levels are {}", LEVELS.join(", ")),
+        None => format!("; valid levels are {}", LEVELS.join(", ")),
     }
 }
 
@@ -265,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_of_all_and_of_modules_are_read() {
+    fn parses_global_and_per_module_levels() {
         for text in [
             "info",
             "WARN",
@@ -281,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_do_not_bury_what_we_say_at_debug_unless_they_are_asked_for() {
+    fn transport_crates_stay_at_info_unless_named() {
         let shown = |text: &str| read(text).unwrap().to_string();
         assert!(shown("debug").contains("h2=info") && shown("TRACE").contains("tower=info"));
         let named = shown("debug,h2=trace");
@@ -292,10 +300,10 @@ mod tests {
     }
 
     #[test]
-    fn the_part_that_is_wrong_is_named_with_what_was_meant() {
+    fn invalid_directive_is_reported_with_suggestion() {
         assert_eq!(
             reason("info,raft=debgu"),
-            "in `raft=debgu`, `debgu` is no level; did you mean debug?"
+            "in `raft=debgu`, `debgu` is not a valid level; did you mean debug?"
         );
         assert_eq!(
             reason("inf"),
@@ -303,27 +311,28 @@ mod tests {
         );
         assert_eq!(
             reason("loud"),
-            "`loud` is neither a level nor MODULE=LEVEL; levels are off, error, warn, info, debug, trace"
+            "`loud` is neither a level nor MODULE=LEVEL; valid levels are off, error, warn, \
+             info, debug, trace"
         );
         assert_eq!(
             reason("info,r ft=debug"),
-            "in `r ft=debug`, `r ft` is no module's name"
+            "in `r ft=debug`, `r ft` is not a valid module name"
         );
-        assert_eq!(reason("info,"), "a part of it is empty");
+        assert_eq!(reason("info,"), "the filter has an empty directive");
     }
 
     #[test]
-    fn a_filter_is_bounded() {
+    fn filter_size_is_limited() {
         assert_eq!(
             reason(&"x".repeat(600)),
-            "it has 600 bytes, the limit is 512"
+            "the filter is 600 bytes long; the limit is 512"
         );
         let many = vec!["a=info"; 33].join(",");
-        assert_eq!(reason(&many), "it has 33 parts, the limit is 32");
+        assert_eq!(reason(&many), "the filter has 33 directives; the limit is 32");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_filter_set_by_hand_says_how_long_it_holds_and_what_comes_back() {
+    async fn override_reports_remaining_time_and_configured_filter() {
         let (_filter, levels) = Levels::new("info").unwrap();
         assert_eq!(levels.now().left, None);
         let change = set(&levels, "trace", 60);
@@ -339,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_end_of_an_earlier_change_leaves_a_later_one_alone() {
+    async fn expiry_of_earlier_override_keeps_later_one() {
         let (_filter, levels) = Levels::new("info").unwrap();
         let first = set(&levels, "trace", 60);
         let second = set(&levels, "debug", 600);
@@ -349,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_configuration_waits_for_the_end_of_what_was_set_by_hand() {
+    async fn reloaded_filter_applies_after_override_ends() {
         let (_filter, levels) = Levels::new("info").unwrap();
         set(&levels, "trace", 60);
         levels.configure("warn").unwrap();
@@ -361,8 +370,8 @@ mod tests {
     }
 
     #[test]
-    fn a_process_without_a_log_of_its_own_says_so() {
-        // The layer has gone with the subscriber that held it.
+    fn configure_fails_after_subscriber_is_dropped() {
+        // The filter layer has already been dropped, as it would be with its subscriber.
         assert!(levels().configure("debug").is_err());
     }
 }

@@ -1,7 +1,8 @@
-//! The last lines of the log, in memory: what a support bundle shows without reading anybody's files.
-//! Promise: bounded in lines and bytes; what falls out is the oldest; the level of the log that is
-//! written out does not thin it.
-//! Not here: the form of lines (`log`).
+//! An in-memory ring buffer of recent log lines, so a support bundle does not need to read log
+//! files.
+//!
+//! The buffer is bounded in lines and bytes and evicts the oldest lines first. The configured log
+//! level does not affect it. The parent module formats the lines.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,14 +11,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Lines that are kept: a node says a few hundred in its first minute and little afterwards.
+/// Maximum number of buffered lines. A node logs a few hundred in its first minute and few after
+/// that.
 const LINES_MAX: usize = 2_000;
-/// Bytes of one line; what is longer is cut.
+/// Maximum length of a line in bytes. Longer lines are truncated.
 const LINE_BYTES_MAX: usize = 2 * 1_024;
-/// Bytes of all lines.
+/// Maximum total size of the buffer in bytes.
 const BYTES_MAX: usize = 512 * 1_024;
 
-/// The last lines. Cheap to clone.
+/// A buffer of the most recent log lines. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Ring(Arc<Mutex<Lines>>);
 
@@ -29,7 +31,8 @@ struct Lines {
 }
 
 impl Ring {
-    /// The lines, oldest first, each with its end; and how many have fallen out before them.
+    /// Returns the newline-terminated lines, oldest first, and the number of earlier lines that
+    /// were evicted.
     #[must_use]
     pub fn text(&self) -> (String, u64) {
         let lines = self.0.lock();
@@ -54,7 +57,7 @@ impl Lines {
     }
 }
 
-/// One event is one write.
+/// Each `write` call receives exactly one log event.
 impl io::Write for &Ring {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let cut = bytes.len() > LINE_BYTES_MAX;
@@ -87,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_lines_fall_out_and_are_counted() {
+    fn oldest_lines_are_evicted_and_counted() {
         let ring = Ring::default();
         for n in 0..LINES_MAX + 3 {
             (&ring).write_all(format!("line {n}\n").as_bytes()).unwrap();
@@ -99,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_cut_and_the_whole_is_bounded_in_bytes() {
+    fn long_lines_are_truncated_and_total_size_is_bounded() {
         let ring = Ring::default();
         for _ in 0..1_000 {
             (&ring).write_all(&[b'x'; 10_000]).unwrap();

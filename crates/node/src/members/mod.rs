@@ -1,6 +1,9 @@
-//! The members of a cell: its leader lets nodes follow, vote and go, as the control state wants them.
-//! Promise: level-triggered; one change at a time; a change that is interrupted goes on under the next leader.
-//! Not here: deciding what is next (`step`), recording it in the control group (`control::reconcile`).
+//! Cell membership changes. A cell's leader adds learners, promotes voters and removes nodes until
+//! the membership matches the control state.
+//!
+//! The loop is level-triggered and makes one change at a time. If a change is interrupted, the next
+//! leader continues it. The `step` module chooses the next change, and `control::reconcile` records
+//! the result in the control group.
 
 mod step;
 
@@ -25,16 +28,17 @@ use crate::control::{Derived, StateWatch};
 use crate::doors::Doors;
 use crate::leads::near;
 
-/// How often the leader looks.
+/// Interval between membership checks.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// One change may take this long; a node that is still catching up goes on as a learner.
+/// Timeout for one membership change. A node that is still catching up at the timeout remains a
+/// learner.
 const DUTY_WAIT: Duration = Duration::from_secs(5);
-/// One question to a member.
+/// Timeout for a member's status response.
 const ASK_WAIT: Duration = Duration::from_secs(1);
-/// Entries that a replica may trail and still have everything.
+/// Maximum lag, in entries, at which a replica counts as caught up.
 const TRAIL_MAX: u64 = 1_000;
 
-/// What the leader of a cell needs to change its members.
+/// Reconciles one cell's Raft membership while this node leads the cell.
 pub(crate) struct Members {
     pub(crate) cell: CellId,
     pub(crate) name: String,
@@ -45,7 +49,7 @@ pub(crate) struct Members {
     pub(crate) doors: Doors,
 }
 
-/// A node as the groups know it; `None` when the control state has none with this id.
+/// Returns a node's Raft member metadata, or `None` if the ID is not in the control state.
 pub(crate) fn member(parts: &ControlParts, node: NodeId) -> Option<Member> {
     let found = parts.nodes.get(&node)?;
     Some(Member {
@@ -55,7 +59,8 @@ pub(crate) fn member(parts: &ControlParts, node: NodeId) -> Option<Member> {
 }
 
 impl Members {
-    /// Keeps the members as they are to be, while this node leads, until `stop`.
+    /// Runs the membership loop until `stop` is canceled. It is idle while this node is not the
+    /// leader.
     pub(crate) async fn run(self, stop: Stop) {
         stop.unless(self.keep()).await;
     }
@@ -77,12 +82,14 @@ impl Members {
         }
     }
 
-    /// Whether `leads` hands over what this node leads, once its clients are gone.
+    /// Returns true if this node is drained. The leader balancer then transfers its leaderships,
+    /// once its clients have moved.
     fn is_to_be_empty(&self) -> bool {
         self.control.latest().drained(NodeId(self.node)).is_some()
     }
 
-    /// What there is to see; `None` where everything is as it is to be, which costs no question.
+    /// Observes the cell's membership. Returns `None`, without querying any peer, if no change is
+    /// needed.
     async fn look(&self, wanted: &mut Derived<BTreeSet<u64>>) -> Option<Seen> {
         let parts = self.control.latest();
         parts.cells.get(&self.cell).filter(|cell| cell.running)?;
@@ -108,7 +115,8 @@ impl Members {
         Some(Seen { whole, ..seen })
     }
 
-    /// The node, if its replica has the log up to an index and its archive what has left the state.
+    /// Returns `node` if its replica has applied the log up to index `least` and its archive is
+    /// complete.
     async fn has_all(&self, node: u64, least: u64) -> Option<u64> {
         let whole = match node == self.node {
             true => self.archive.is_complete(),
@@ -120,20 +128,20 @@ impl Members {
         whole.then_some(node)
     }
 
-    /// Whether it was done.
+    /// Runs one membership change. Returns true if it succeeded.
     async fn change(&self, action: Action) -> bool {
         let (cell, said) = (&self.name, format!("{action:?}"));
         match timeout(DUTY_WAIT, self.act(action)).await {
             Ok(Ok(())) => {
-                tracing::info!(cell, action = said, "the members of a cell change");
+                tracing::info!(cell, action = said, "changed cell membership");
                 true
             }
             Ok(Err(reason)) => {
-                tracing::warn!(cell, action = said, reason, "the members did not change");
+                tracing::warn!(cell, action = said, reason, "a cell membership change failed and will be retried");
                 false
             }
             Err(_) => {
-                tracing::info!(cell, action = said, "a change of members takes its time");
+                tracing::info!(cell, action = said, "a cell membership change is still in progress");
                 false
             }
         }
@@ -143,17 +151,18 @@ impl Members {
         let changed = match action {
             Action::Admit(node) => {
                 let member = member(&self.control.latest(), NodeId(node));
-                let member = member.ok_or("the node is gone")?;
+                let member = member.ok_or("the node is not in the control state")?;
                 self.group.add_learner(node, member).await
             }
             Action::HandOver => {
                 let parts = self.control.latest();
                 let home = parts.cells.get(&self.cell).map(|cell| &cell.home);
-                // Another one that is to go would only hand it on.
+                // Skip voters that are also leaving, because they would have to transfer leadership
+                // again.
                 let stay = wanted_voters(&parts, self.cell);
                 let mut near = near(&self.doors, &self.name, &self.group).await;
                 near.retain(|node| stay.contains(node));
-                let next = successor(&parts, home, &near).ok_or("nobody who stays can lead yet")?;
+                let next = successor(&parts, home, &near).ok_or("none of the remaining voters is ready to lead yet")?;
                 let handed = self.group.hand_to(next.0).await;
                 return handed.map_err(|error| error.to_string());
             }
@@ -164,7 +173,8 @@ impl Members {
     }
 }
 
-/// Whether a node's own account says that it has everything of a cell.
+/// Returns true if a node reports that it has applied the cell's log up to index `least` and that
+/// its archive is complete.
 fn is_whole(account: &NodeStatusResponse, cell: &str, least: u64) -> bool {
     let archive = account.node.as_ref().and_then(|node| node.archive.as_ref());
     let mut groups = account.groups.iter();

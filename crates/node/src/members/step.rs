@@ -1,42 +1,44 @@
-//! Which member of a cell comes or goes next.
-//! Promise: decided from plain facts; done twice it harms nobody; nobody votes who lacks something that the others
-//! have, and no vote is given up before its successor can cast it. Several votes change in one step, in which majorities of
-//! the old and of the new voters decide: four votes, two of them at one site, would survive less than three or five.
-//! Not here: doing it (`mod`), who is to be a member (`domain::control::placement`).
+//! Chooses the next membership change for a cell.
+//!
+//! The choice is a pure function, and each change is idempotent. A node is promoted only when it
+//! has all the cell's data, and a voter is demoted only when its successor can vote. Several voters
+//! change in one joint-consensus step, because an intermediate set of four voters, two of them at
+//! one site, would tolerate fewer failures than three or five. The parent module runs the changes,
+//! and the `topology` crate decides placement.
 
 use std::collections::BTreeSet;
 
-/// What the leader of a cell sees.
+/// The cell's current and desired membership, as observed by its leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Seen {
-    /// The node that leads.
+    /// The leader's own node ID.
     pub(super) us: u64,
-    /// Who is to vote.
+    /// The desired voters.
     pub(super) wanted: BTreeSet<u64>,
-    /// Who votes.
+    /// The current voters.
     pub(super) voters: BTreeSet<u64>,
-    /// Their last change is half done.
+    /// True if a membership change is in progress (joint consensus).
     pub(super) is_joint: bool,
-    /// Who follows without a vote.
+    /// The current learners, which replicate the log but do not vote.
     pub(super) learners: BTreeSet<u64>,
-    /// Who has everything: the log, and what has left the state for the archive.
+    /// The nodes that are caught up on both the log and the archive.
     pub(super) whole: BTreeSet<u64>,
 }
 
-/// The next thing to do.
+/// A change to a cell's membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Let a node follow.
+    /// Add a node as a learner.
     Admit(u64),
-    /// Let another member lead: a leader that is to go cannot take its own vote.
+    /// Transfer leadership to another member, because a leader cannot remove itself as a voter.
     HandOver,
-    /// Make exactly these nodes the voters; whoever voted before follows on.
+    /// Set the voters to exactly these nodes. Former voters become learners.
     Vote(BTreeSet<u64>),
-    /// Take a node out that follows for nothing.
+    /// Remove a learner that is not needed.
     Dismiss(u64),
 }
 
-/// The next action, or `None` when all is done or somebody is still catching up.
+/// Returns the next change, or `None` if the membership is correct or a node is still catching up.
 pub(super) fn next(seen: &Seen) -> Option<Action> {
     let Seen { wanted, voters, .. } = seen;
     let stranger = |node: &&u64| !voters.contains(node) && !seen.learners.contains(node);
@@ -53,7 +55,7 @@ pub(super) fn next(seen: &Seen) -> Option<Action> {
     let ready = wanted
         .difference(voters)
         .all(|node| seen.whole.contains(node));
-    // What has left the state must stay readable at a majority of those who remain.
+    // Archived conversations must stay readable on a majority of the new voters.
     let whole = wanted.intersection(&seen.whole).count();
     if !ready || whole <= wanted.len() / 2 {
         return None;
@@ -63,7 +65,8 @@ pub(super) fn next(seen: &Seen) -> Option<Action> {
     Some(match (wanted.contains(&seen.us), stays.next()) {
         (true, _) => Action::Vote(wanted.clone()),
         (false, Some(_)) => Action::HandOver,
-        // All voters are to go: the new ones vote beside the leader first, so that one of them can follow it.
+        // All current voters are leaving. Promote the new ones alongside the leader first, so that
+        // one of them can take over leadership.
         (false, None) => Action::Vote(wanted.iter().copied().chain([seen.us]).collect()),
     })
 }
@@ -85,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_left_half_done_is_ended() {
+    fn interrupted_joint_change_is_completed() {
         let left = Seen {
             is_joint: true,
             ..seen(&[1, 2, 3], &[1, 2, 3], &[], &[1, 2, 3])
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_follows_first_votes_when_it_has_everything_and_then_the_old_voter_goes() {
+    fn successor_joins_as_learner_and_is_promoted_before_the_old_voter_is_removed() {
         let wanted = [1, 2, 4];
         let admit = seen(&wanted, &[1, 2, 3], &[], &[1, 2]);
         assert_eq!(next(&admit), Some(Action::Admit(4)));
@@ -108,23 +111,23 @@ mod tests {
     }
 
     #[test]
-    fn five_votes_become_three_in_one_change_and_never_four() {
+    fn voters_change_between_five_and_three_in_one_step() {
         let lost = seen(&[1, 2, 3], &[1, 2, 3, 4, 5], &[], &[1, 2, 3, 5]);
         assert_eq!(next(&lost), Some(Action::Vote([1, 2, 3].into())));
         let back = seen(&[1, 2, 3, 4, 5], &[1, 2, 3], &[4], &[1, 2, 3, 4]);
         assert_eq!(next(&back), Some(Action::Admit(5)));
         let waits = seen(&[1, 2, 3, 4, 5], &[1, 2, 3], &[4, 5], &[1, 2, 3, 4]);
-        assert_eq!(next(&waits), None, "both or none");
+        assert_eq!(next(&waits), None, "both learners must be promoted together");
     }
 
     #[test]
-    fn a_leader_that_is_to_go_hands_over_before_it_loses_its_vote() {
+    fn departing_leader_transfers_leadership_before_losing_its_vote() {
         let ready = seen(&[2, 3, 4], &[1, 2, 3], &[4], &[1, 2, 3, 4]);
         assert_eq!(next(&ready), Some(Action::HandOver));
     }
 
     #[test]
-    fn where_all_voters_are_to_go_their_successors_vote_beside_the_leader_before_it_hands_over() {
+    fn full_replacement_promotes_new_voters_before_the_leader_transfers() {
         let (new, all) = ([4, 5, 6], [1, 2, 3, 4, 5, 6]);
         let ready = seen(&new, &[1, 2, 3], &new, &all);
         assert_eq!(next(&ready), Some(Action::Vote([1, 4, 5, 6].into())));
@@ -133,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn no_vote_is_given_up_while_a_majority_of_the_archives_would_lack_something() {
+    fn voters_do_not_change_until_a_majority_of_archives_is_complete() {
         let one_archive = seen(&[1, 2, 4], &[1, 2, 3], &[4], &[4]);
         assert_eq!(next(&one_archive), None);
     }

@@ -1,4 +1,5 @@
-//! Claims about what operators are given beside the page: alerts and their runbook, a dashboard.
+//! Tests that the alerts, runbook and dashboard in `deploy` are consistent with each other and with
+//! the exported metrics.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use super::table;
 
-/// Labels that Prometheus adds, or that each histogram has.
+/// Labels that Prometheus adds or that every histogram has.
 const COMMON_LABELS: [&str; 3] = ["instance", "job", "le"];
 
 fn deployed(name: &str) -> String {
@@ -16,7 +17,7 @@ fn deployed(name: &str) -> String {
     std::fs::read_to_string(path.join(name)).unwrap()
 }
 
-/// The names of series in a text.
+/// Returns the metric names that appear in `text`.
 fn series(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
     words
@@ -24,7 +25,7 @@ fn series(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// What follows a key at the beginnings of lines, without quotes.
+/// Returns the unquoted value of every YAML line that starts with `key`.
 fn values<'t>(text: &'t str, key: &str) -> Vec<&'t str> {
     let lines = text.lines().filter_map(|line| {
         let line = line.trim_start().trim_start_matches("- ");
@@ -33,7 +34,7 @@ fn values<'t>(text: &'t str, key: &str) -> Vec<&'t str> {
     lines.map(|value| value.trim_matches('"')).collect()
 }
 
-/// The places of a Markdown text, as links name them.
+/// Returns the link anchors of the second-level headings in a Markdown document.
 fn places(markdown: &str) -> BTreeSet<String> {
     let headings = markdown.lines().filter_map(|line| line.strip_prefix("## "));
     headings
@@ -42,11 +43,11 @@ fn places(markdown: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_alert_has_its_place_in_the_runbook_and_every_place_its_alert() {
+fn alerts_and_runbook_sections_match() {
     let alerts = deployed("alerts.yml");
     let names = values(&alerts, "alert");
     let links = values(&alerts, "runbook");
-    assert_eq!(names.len(), links.len(), "each alert names its place");
+    assert_eq!(names.len(), links.len(), "every alert must link to a runbook section");
     assert!(names.len() >= 12, "{names:?}");
     let linked: BTreeSet<String> = links
         .iter()
@@ -55,8 +56,8 @@ fn every_alert_has_its_place_in_the_runbook_and_every_place_its_alert() {
     assert_eq!(linked, places(&deployed("runbook.md")));
 }
 
-/// The names of the alerts that a test of the rules expects to fire: those that have labels then, and those
-/// that are counted.
+/// Returns the alerts that the rule tests expect to fire: those with expected labels and those
+/// matched by an `alertname` selector.
 fn expected(tests: &str) -> BTreeSet<&str> {
     let mut found = BTreeSet::new();
     let mut asked = None;
@@ -74,19 +75,19 @@ fn expected(tests: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn every_alert_is_tried_and_seen_to_fire() {
+fn every_alert_has_a_test_in_which_it_fires() {
     let tests = deployed("alerts_test.yml");
     let expected = expected(&tests);
     for name in values(&deployed("alerts.yml"), "alert") {
         assert!(
             expected.contains(name),
-            "no test of the rules expects {name} to fire"
+            "no alert rule test expects {name} to fire"
         );
     }
 }
 
 #[test]
-fn an_alert_that_is_only_expected_not_to_fire_is_not_tried() {
+fn alert_expected_only_to_stay_silent_is_not_covered() {
     let tests = "- { alertname: Quiet, eval_time: 4m, exp_alerts: [] }\n\
                  - alertname: Loud\n  exp_alerts:\n    - exp_labels: { severity: page }\n\
                  - { labels: '{alertname=\"Counted\"}', value: 1 }\n";
@@ -94,7 +95,7 @@ fn an_alert_that_is_only_expected_not_to_fire_is_not_tried() {
 }
 
 #[test]
-fn a_halted_replica_is_cured_by_the_command_that_cures_it() {
+fn runbook_recommends_skip_before_replacing_halted_replica() {
     let runbook = deployed("runbook.md");
     let place = runbook
         .split("\n## ")
@@ -105,7 +106,8 @@ fn a_halted_replica_is_cured_by_the_command_that_cures_it() {
     assert!(skip.is_some() && skip < replace, "{place}");
 }
 
-/// The series that a name in an expression is of.
+/// Finds the metric that a name in a PromQL expression refers to, ignoring histogram and summary
+/// suffixes.
 fn of_name(name: &str) -> Option<Series> {
     table().into_iter().find(|series| {
         let rest = name.strip_prefix(series.name);
@@ -114,15 +116,15 @@ fn of_name(name: &str) -> Option<Series> {
 }
 
 #[test]
-fn alerts_and_runbook_name_series_that_there_are() {
+fn alerts_and_runbook_use_existing_metrics() {
     for file in ["alerts.yml", "alerts_test.yml", "runbook.md"] {
         for name in series(&deployed(file)) {
-            assert!(of_name(name).is_some(), "{file} names {name}");
+            assert!(of_name(name).is_some(), "{file} refers to unknown metric {name}");
         }
     }
 }
 
-/// The labels that a selector behind a series' name asks for.
+/// Returns the labels used in the selectors of the metric `name` in `expression`.
 fn asked_labels<'t>(expression: &'t str, name: &str) -> Vec<&'t str> {
     let behind = expression.split(name).skip(1);
     let selectors = behind.filter_map(|rest| rest.strip_prefix('{')?.split('}').next());
@@ -132,13 +134,13 @@ fn asked_labels<'t>(expression: &'t str, name: &str) -> Vec<&'t str> {
         .collect()
 }
 
-/// What is wrong with an expression.
+/// Returns an error for each unknown metric or label in a PromQL expression.
 fn faults(expression: &str) -> Vec<String> {
     let named = series(expression);
     let mut faults = Vec::new();
     for name in &named {
         let Some(series) = of_name(name) else {
-            faults.push(format!("there is no series {name}"));
+            faults.push(format!("unknown metric {name}"));
             continue;
         };
         for label in asked_labels(expression, name) {
@@ -148,13 +150,13 @@ fn faults(expression: &str) -> Vec<String> {
         }
     }
     if named.is_empty() {
-        faults.push("it names no series".to_owned());
+        faults.push("the expression uses no metric".to_owned());
     }
     faults
 }
 
 #[test]
-fn the_dashboard_asks_for_series_and_labels_that_there_are() {
+fn dashboard_uses_existing_metrics_and_labels() {
     let dashboard: Value = serde_json::from_str(&deployed("dashboards/antiphon.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     let mut rows = Vec::new();
@@ -166,8 +168,8 @@ fn the_dashboard_asks_for_series_and_labels_that_there_are() {
             continue;
         }
         let targets = panel["targets"].as_array().unwrap();
-        assert!(!targets.is_empty(), "{title} asks for nothing");
-        assert_ne!(panel["description"], "", "{title} says not what it shows");
+        assert!(!targets.is_empty(), "panel {title} has no query");
+        assert_ne!(panel["description"], "", "panel {title} has no description");
         for target in targets {
             assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
             let expression = target["expr"].as_str().unwrap();
@@ -177,7 +179,7 @@ fn the_dashboard_asks_for_series_and_labels_that_there_are() {
     }
     for variable in dashboard["templating"]["list"].as_array().unwrap() {
         for name in series(variable["definition"].as_str().unwrap_or_default()) {
-            assert!(of_name(name).is_some(), "a variable asks for {name}");
+            assert!(of_name(name).is_some(), "a dashboard variable uses unknown metric {name}");
         }
     }
     let subjects = [
@@ -193,18 +195,18 @@ fn the_dashboard_asks_for_series_and_labels_that_there_are() {
         "antiphon_rpc_requests_total",
         "antiphon_rpc_duration_seconds_bucket",
     ] {
-        assert!(asked.contains(name), "rate, errors and durations: {name}");
+        assert!(asked.contains(name), "the dashboard must show request rate, errors and latency, but does not use {name}");
     }
 }
 
 #[test]
-fn an_expression_with_a_wrong_name_or_label_has_a_fault() {
+fn unknown_metric_or_label_is_reported() {
     let good = "sum by (queue) (rate(antiphon_queue_wait_seconds_sum{cell=~\"$cell\"}[5m]))";
     assert_eq!(faults(good), Vec::<String>::new());
     let faulty = |expression: &str| faults(expression).join(", ");
     let name = faulty("antiphon_queue_length");
-    assert_eq!(name, "there is no series antiphon_queue_length");
-    let label = faulty("antiphon_actor_mailbox_depth{instance=\"a\",stat=\"max\"}");
-    assert_eq!(label, "antiphon_actor_mailbox_depth has no label stat");
-    assert_eq!(faulty("up == 0"), "it names no series");
+    assert_eq!(name, "unknown metric antiphon_queue_length");
+    let label = faulty("antiphon_actor_mailbox_depth{instance=\"a\",queue=\"sales\"}");
+    assert_eq!(label, "antiphon_actor_mailbox_depth has no label queue");
+    assert_eq!(faulty("up == 0"), "the expression uses no metric");
 }

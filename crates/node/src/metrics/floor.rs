@@ -1,7 +1,8 @@
-//! The floor of a cell: lines, agents, what became of conversations.
-//! Promise: shown by the cell's leader alone, so that a sum over all nodes counts each conversation once;
-//! the state is read for as long as it takes to copy some numbers of each queue.
-//! Not here: counting, which is the machine's (`domain`): every number is a fold of the log.
+//! Contact center metrics for a cell: queues, agents and conversation outcomes.
+//!
+//! Only the cell's leader reports them, so a sum over all nodes counts each conversation once. A
+//! scrape holds the cell state only long enough to copy a few numbers per queue. The `acd` state
+//! machine derives every value from the replicated log.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +19,9 @@ use runtime::measure::{Kind, Series};
 
 use super::page::Page;
 
-/// Milliseconds of a second.
+/// Milliseconds per second.
 const SECOND_MS: f64 = 1_000.0;
-/// Basis points of one.
+/// Basis points in a ratio of 1.
 const ONE_BP: f64 = 10_000.0;
 
 macro_rules! floor_series {
@@ -28,68 +29,76 @@ macro_rules! floor_series {
         $(const $name: Series = Series {
             name: $text,
             kind: Kind::$kind,
-            help: concat!($help, " Shown by the cell's leader alone."),
+            help: concat!($help, " Reported only by the cell's leader."),
             labels: &[$($label),*],
         };)*
-        /// All of them, in the order of the page.
+        /// All contact center metrics, in output order.
         pub(super) const SERIES: &[Series] = &[$($name),*];
     };
 }
 
 floor_series! {
     OPEN, "antiphon_conversations_open", Gauge, ["cell"],
-        "Conversations that have not ended for their customer.";
+        "Conversations that are still open for the customer.";
     OFFERED, "antiphon_conversations_offered_total", Counter, ["cell", "queue", "site"],
-        "Conversations that entered a queue, by the site of the customer.";
+        "Conversations that entered a queue, by the customer's site.";
     ANSWERED, "antiphon_conversations_answered_total", Counter, ["cell", "queue", "site"],
         "Conversations that an agent accepted.";
     ABANDONED, "antiphon_conversations_abandoned_total", Counter, ["cell", "queue", "site"],
-        "Conversations whose customer left while waiting, short ones included.";
+        "Conversations that the customer abandoned while waiting, including short abandons.";
     ABANDONED_SHORT, "antiphon_conversations_abandoned_short_total", Counter, ["cell", "queue", "site"],
-        "Those among them that left sooner than the short-abandon threshold.";
-    MOVED, "antiphon_conversations_moved_total", Counter, ["cell", "queue", "site", "reason"],
-        "Conversations that left the agent who had them: requeued, or transferred to another queue or agent.";
+        "Conversations abandoned before the short-abandon threshold.";
+    MOVED, "antiphon_conversations_rerouted_total", Counter, ["cell", "queue", "site", "reason"],
+        "Conversations that left their assigned agent, by reason: requeued, or transferred to \
+         another queue or agent.";
     OFFERS, "antiphon_offers_total", Counter, ["cell", "queue", "site"],
         "Offers made to agents.";
     OFFERS_MISSED, "antiphon_offers_missed_total", Counter, ["cell", "queue", "site", "outcome"],
-        "Offers that no agent accepted: declined, expired, rescinded by us, or cancelled because the customer left.";
+        "Offers that were not accepted, by outcome: declined, expired, rescinded by the system, \
+         or cancelled because the customer left.";
     SLA_MET, "antiphon_sla_met_total", Counter, ["cell", "queue", "site"],
-        "Conversations that an agent accepted within the queue's threshold.";
+        "Conversations answered within the queue's service level threshold.";
     SLA_RATIO, "antiphon_sla_ratio", Gauge, ["cell", "queue"],
-        "The queue's service level by its own definition, since the queue exists.";
+        "Service level since the queue was created, using the queue's configured definition.";
     SLA_RECENT_RATIO, "antiphon_sla_recent_ratio", Gauge, ["cell", "queue"],
-        "The same of the last half hour; absent where nobody was answered or gave up in it.";
+        "Service level over the last 30 minutes. Absent if no conversation was answered or \
+         abandoned in that period.";
     SLA_TARGET_RATIO, "antiphon_sla_target_ratio", Gauge, ["cell", "queue"],
-        "The service level that the floor plan aims at.";
+        "Service level target from the routing configuration.";
     SLA_THRESHOLD, "antiphon_sla_threshold_seconds", Gauge, ["cell", "queue"],
-        "Answered within this time counts as in.";
+        "Service level threshold: the longest wait that counts as answered in time.";
     WAITING, "antiphon_queue_waiting", Gauge, ["cell", "queue", "site"],
-        "Conversations that wait in a line, by the site of the customer.";
+        "Conversations waiting in the queue, by the customer's site.";
     OLDEST, "antiphon_queue_oldest_seconds", Gauge, ["cell", "queue"],
-        "The longest that anybody in the line has waited in this queue; 0 while it is empty.";
+        "Wait time of the longest-waiting conversation in the queue, or 0 if the queue is empty.";
     CREW, "antiphon_queue_agents", Gauge, ["cell", "queue", "state"],
-        "Agents of this cell who are logged in and may serve the queue, however far it must be widened for them. Of all cells \
-         together, those who are ready are whom its customers can hope for; the others say why nobody comes.";
+        "Signed-in agents of this cell who can serve the queue at any overflow step, by state. \
+         Sum the ready state over all cells to get the agents available to the queue. The other \
+         states show why agents are unavailable.";
     WAIT, "antiphon_queue_wait_seconds", Summary, ["cell", "queue", "site"],
-        "Time in the queue of the conversations that were answered.";
+        "Queue wait time of answered conversations. Divide the sum by the count for the average \
+         speed of answer (ASA).";
     FIRST_RESPONSE, "antiphon_first_response_seconds", Summary, ["cell", "queue", "site"],
-        "Time from opening to the agent's first message.";
-    HANDLE, "antiphon_handle_seconds", Summary, ["cell", "queue", "site"],
-        "Work on conversations, after-contact work included; the count is of those that ended, were passed on or went \
-         back to the line.";
+        "First response time (FRT): from the start of the conversation to the agent's first message.";
+    HANDLE, "antiphon_handle_time_seconds", Summary, ["cell", "queue", "site"],
+        "Handle time, including wrap-up. The count covers conversations that ended, were \
+         transferred or were requeued. Divide the sum by the count for the average handle time \
+         (AHT).";
     CSAT, "antiphon_csat_score", Summary, ["cell", "queue", "site"],
-        "Customers' ratings, 1 to 5: their sum and how many there are.";
-    SLOTS, "antiphon_slots_held", Gauge, ["cell", "holder"],
-        "Places of this cell's agents that conversations of another cell hold.";
-    SILENT, "antiphon_cell_silent_seconds", Gauge, ["cell", "other"],
-        "For how long another cell that shares work with this one has not answered it; absent while it answers.";
+        "Sum and count of customer satisfaction (CSAT) ratings, on a scale of 1 to 5.";
+    SLOTS, "antiphon_remote_reservations", Gauge, ["cell", "remote_cell"],
+        "Reservations that conversations in another cell hold on this cell's agents.";
+    SILENT, "antiphon_cell_unreachable_seconds", Gauge, ["cell", "remote_cell"],
+        "How long another cell that shares work with this one has been unresponsive. Absent \
+         while it responds.";
     AGENTS, "antiphon_agents", Gauge, ["cell", "site", "state"],
-        "Agents who are logged in, by their own site: ready; not_responding where they are ready and are offered nothing \
-         on a channel after missed offers, until they act; not_ready, at once or after the present work; suspect while the \
-         client is silent; off_shift where no shift leaves time for more work.";
+        "Signed-in agents, by the agent's site and state: ready; not_responding (ready, but \
+         receives no offers on a channel after missed offers, until the agent acts); not_ready \
+         (now or after the current work); suspect (the client has stopped responding); off_shift \
+         (no shift has time left for more work).";
 }
 
-/// What an agent is, as the label says it.
+/// The values of the `state` label for agents.
 const AGENT_STATES: [&str; 5] = [
     "ready",
     "not_ready",
@@ -98,20 +107,20 @@ const AGENT_STATES: [&str; 5] = [
     "off_shift",
 ];
 
-/// The floor of one cell at one moment.
+/// A snapshot of one cell's contact center metrics.
 pub(super) struct Floor {
     cell: String,
     open: u64,
     queues: Vec<Queue>,
-    /// By the cell that holds them.
+    /// The number of reservations, by the remote cell that holds them.
     slots: BTreeMap<String, usize>,
-    /// Cells that do not answer, in milliseconds.
+    /// How long each unresponsive cell has been unreachable, in milliseconds.
     silent_ms: BTreeMap<String, u64>,
-    /// By site, in the order of [`AGENT_STATES`].
+    /// Agent counts by site, in the order of [`AGENT_STATES`].
     agents: BTreeMap<String, [u64; AGENT_STATES.len()]>,
 }
 
-/// One queue.
+/// A snapshot of one queue's metrics.
 struct Queue {
     name: String,
     sites: BTreeMap<String, (Totals, Gauges)>,
@@ -124,7 +133,7 @@ struct Queue {
 }
 
 impl Floor {
-    /// Reads it from the replica of the cell's leader; `name` gives other cells' names.
+    /// Takes a snapshot from the leader's replica. `name` resolves the IDs of other cells to names.
     pub(super) fn read(cell: &str, view: &View, name: impl Fn(CellId) -> String) -> Self {
         let now = view.now();
         let silent = view.silent_cells().into_iter();
@@ -185,7 +194,7 @@ fn slots(cell: &Cell, name: impl Fn(CellId) -> String) -> BTreeMap<String, usize
 fn agents(cell: &Cell) -> BTreeMap<String, [u64; AGENT_STATES.len()]> {
     let state = cell.state();
     let mut counts: BTreeMap<String, [u64; AGENT_STATES.len()]> = BTreeMap::new();
-    // A site without anybody logged in is shown too: an alert asks for it.
+    // Report zeros for a site with no signed-in agents, because an alert depends on them.
     for site in state.plan().into_iter().flat_map(|plan| plan.sites.keys()) {
         counts.insert(site.to_string(), [0; AGENT_STATES.len()]);
     }
@@ -204,7 +213,7 @@ fn agents(cell: &Cell) -> BTreeMap<String, [u64; AGENT_STATES.len()]> {
     counts
 }
 
-/// Writes the floors of the cells that this node leads.
+/// Writes the contact center metrics for the cells that this node leads.
 pub(super) fn write(page: &mut Page, floors: &[Floor]) {
     let mut open = page.series(&OPEN);
     for floor in floors {
@@ -267,7 +276,7 @@ pub(super) fn write(page: &mut Page, floors: &[Floor]) {
     of_cells(page, floors);
 }
 
-/// Who is there for each queue.
+/// Writes the agent counts of each queue, by state.
 fn crews(page: &mut Page, floors: &[Floor]) {
     let mut crews = page.series(&CREW);
     for floor in floors {
@@ -288,7 +297,7 @@ fn crews(page: &mut Page, floors: &[Floor]) {
     }
 }
 
-/// What a cell has in common with others, and who is there.
+/// Writes the per-cell metrics: remote reservations, unreachable cells and agent counts.
 fn of_cells(page: &mut Page, floors: &[Floor]) {
     let mut slots = page.series(&SLOTS);
     for floor in floors {
@@ -312,7 +321,8 @@ fn of_cells(page: &mut Page, floors: &[Floor]) {
     }
 }
 
-/// Gives the labels cell, queue and site with what they stand for.
+/// Calls the closure with the `cell`, `queue` and `site` label values and the counters for each
+/// combination.
 fn each_site(floors: &[Floor], mut give: impl FnMut([&str; 3], &(Totals, Gauges))) {
     for floor in floors {
         for queue in &floor.queues {
@@ -330,7 +340,8 @@ fn by_site(page: &mut Page, series: &Series, floors: &[Floor], number: fn(&Total
     });
 }
 
-/// The same with a further label, and a number for each of its values.
+/// Writes a metric by cell, queue, site and one extra label. `numbers` returns a sample for each
+/// value of that label.
 fn by_site_and<const N: usize>(
     page: &mut Page,
     series: &Series,

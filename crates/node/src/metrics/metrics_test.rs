@@ -1,4 +1,4 @@
-//! Claims about the page of a node and its manual.
+//! Tests for the admin HTTP endpoints and the metrics reference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::control::step_test::Cluster;
 use crate::dev::archive_test::{ended, message};
 use crate::dev::talk_test::{by_role, client_of, formed, opened, opened_as};
 
-/// What the admin port of a node answers: status and body.
+/// Sends a GET request to a node's admin port and returns the status and body.
 async fn fetched(env: &Env, address: &str, path: &str) -> (u16, String) {
     let connection = env.network.dial(address).await.unwrap();
     let (mut sender, driving) =
@@ -33,7 +33,7 @@ async fn fetched(env: &Env, address: &str, path: &str) -> (u16, String) {
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
-/// The samples of a page by their name with labels.
+/// Parses a metrics page into values keyed by metric name and labels.
 fn samples(page: &str) -> BTreeMap<&str, f64> {
     let lines = page.lines().filter(|line| !line.starts_with('#'));
     lines
@@ -45,7 +45,7 @@ fn samples(page: &str) -> BTreeMap<&str, f64> {
 }
 
 #[test]
-fn the_manual_is_what_the_table_says() {
+fn metrics_reference_is_up_to_date() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/metrics.md");
     let kept = std::fs::read_to_string(kept).unwrap();
     assert!(
@@ -55,11 +55,11 @@ fn the_manual_is_what_the_table_says() {
 }
 
 #[test]
-fn names_end_in_their_unit_and_come_once() {
+fn metric_names_are_unique_and_follow_conventions() {
     let mut names = BTreeSet::new();
     for series in table() {
         let name = series.name;
-        assert!(names.insert(name), "{name} comes twice");
+        assert!(names.insert(name), "{name} is declared twice");
         assert_eq!(
             name.ends_with("_total"),
             series.kind == Kind::Counter,
@@ -82,7 +82,7 @@ fn names_end_in_their_unit_and_come_once() {
     }
 }
 
-/// What the page has of regions to move.
+/// Returns the samples reported for pending region migrations.
 fn to_move(led: Option<&ControlParts>) -> Vec<String> {
     let mut page = Page::default();
     region_to_move(&mut page, led);
@@ -91,7 +91,7 @@ fn to_move(led: Option<&ControlParts>) -> Vec<String> {
 }
 
 #[test]
-fn a_region_that_waits_to_move_is_shown_by_the_control_group_s_leader() {
+fn control_leader_reports_pending_region_migration() {
     let site = |name: &str| SiteId::new(name).unwrap();
     let cell = |name: &str, home| Cell {
         name: name.to_owned(),
@@ -110,9 +110,9 @@ fn a_region_that_waits_to_move_is_shown_by_the_control_group_s_leader() {
         },
         ..ControlParts::default()
     };
-    let waits = "antiphon_region_to_move{region=\"fra\",from=\"main\",to=\"fra-c1\"}";
+    let waits = "antiphon_region_migration_pending{region=\"fra\",from=\"main\",to=\"fra-c1\"}";
     assert_eq!(to_move(Some(&control)), [waits]);
-    assert!(to_move(None).is_empty(), "others may know it late");
+    assert!(to_move(None).is_empty(), "followers may have stale state and must not report it");
     control
         .buckets
         .regions
@@ -120,7 +120,7 @@ fn a_region_that_waits_to_move_is_shown_by_the_control_group_s_leader() {
     assert!(to_move(Some(&control)).is_empty());
 }
 
-/// What the page has of how sites are.
+/// Returns the samples reported for site states.
 fn states(declared: Option<&ControlParts>, isolated: Option<&str>) -> Vec<String> {
     let mut page = Page::default();
     site_states(&mut page, declared, isolated);
@@ -129,7 +129,7 @@ fn states(declared: Option<&ControlParts>, isolated: Option<&str>) -> Vec<String
 }
 
 #[test]
-fn a_site_that_is_declared_down_is_shown_by_who_can_confirm_it_and_a_lonely_node_knows_its_own() {
+fn leader_reports_site_states_and_isolated_node_reports_its_own() {
     let mut cluster = Cluster::of_three_sites();
     cluster.apply(ControlCommand::DeclareSite {
         site: SiteId::new("fra").unwrap(),
@@ -141,13 +141,13 @@ fn a_site_that_is_declared_down_is_shown_by_who_can_confirm_it_and_a_lonely_node
     let control = cluster.control.parts();
     let declared = [shown("fra", "down"), shown("iad", "up"), shown("sha", "up")];
     assert_eq!(states(Some(control), None), declared);
-    assert!(states(None, None).is_empty(), "others may know it late");
+    assert!(states(None, None).is_empty(), "followers may have stale state and must not report it");
     let alone = states(Some(control), Some("fra"));
     assert_eq!(alone, [shown("fra", "isolated")]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_series_of_the_table_and_no_other_is_on_the_page_once() {
+async fn page_has_each_declared_metric_exactly_once() {
     let env = memory::env(41);
     let dev = formed(&env, false).await;
     let address = dev.nodes()[0].addresses().admin.unwrap().to_string();
@@ -174,7 +174,7 @@ async fn every_series_of_the_table_and_no_other_is_on_the_page_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_leader_s_page_has_the_floor_and_each_page_has_its_own_calls() {
+async fn only_leader_reports_queue_metrics_and_each_node_reports_its_rpcs() {
     let env = memory::env(42);
     let dev = formed(&env, false).await;
     let (order, leader) = by_role(&dev).await;
@@ -210,7 +210,7 @@ async fn only_the_leader_s_page_has_the_floor_and_each_page_has_its_own_calls() 
         assert!(samples["antiphon_raft_elections_total{group=\"main\"}"] >= 1.0);
         assert!(samples["antiphon_store_fsync_seconds_count"] > 0.0);
         assert_eq!(samples["antiphon_node_ready"], 1.0);
-        let waits = "antiphon_archive_waiting{cell=\"main\"}";
+        let waits = "antiphon_archive_backlog{cell=\"main\"}";
         assert_eq!(samples.get(waits).copied(), (at == leader).then_some(1.0));
         assert_eq!(samples["antiphon_archive_complete"], 1.0);
         let appended = samples["antiphon_raft_append_seconds_count{group=\"main\"}"];
@@ -220,7 +220,7 @@ async fn only_the_leader_s_page_has_the_floor_and_each_page_has_its_own_calls() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_line_grows_older_on_the_page_while_nothing_else_happens() {
+async fn longest_wait_grows_while_cell_is_idle() {
     let env = memory::env(43);
     let dev = formed(&env, false).await;
     let (order, leader) = by_role(&dev).await;
@@ -242,7 +242,7 @@ async fn the_line_grows_older_on_the_page_while_nothing_else_happens() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn health_is_told_and_nothing_else() {
+async fn admin_port_serves_health_and_rejects_other_paths() {
     let env = memory::env(44);
     let dev = formed(&env, false).await;
     let address = dev.nodes()[0].addresses().admin.unwrap().to_string();
@@ -257,7 +257,7 @@ async fn health_is_told_and_nothing_else() {
     dev.shutdown().await;
 }
 
-/// Asks one node's admin port for its readiness until it is told so.
+/// Polls `/readyz` on a node until it returns `status`.
 async fn ready_until(env: &Env, address: &str, status: u16) {
     let asking = async {
         while fetched(env, address, "/readyz").await.0 != status {
@@ -265,12 +265,13 @@ async fn ready_until(env: &Env, address: &str, status: u16) {
         }
     };
     let told = timeout(Duration::from_secs(30), asking).await;
-    assert!(told.is_ok(), "/readyz never answers {status}");
+    assert!(told.is_ok(), "/readyz never returned {status}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_left_without_a_quorum_is_not_ready_and_says_so_on_its_page() {
-    // The leader that is left leads on by its own word; the follower that is left knows its last leader.
+async fn node_without_quorum_is_not_ready_and_reports_isolation() {
+    // A surviving leader still considers itself the leader, and a surviving follower still
+    // remembers its last leader.
     for left_leads in [true, false] {
         let env = memory::env(45 + u64::from(left_leads));
         let dev = formed(&env, false).await;
@@ -285,7 +286,7 @@ async fn who_is_left_without_a_quorum_is_not_ready_and_says_so_on_its_page() {
             node.kill().await;
         }
         ready_until(&env, &address, 503).await;
-        // Each group has had its last word at a moment of its own.
+        // Each group detects the loss of quorum at a slightly different time.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (_, page) = fetched(&env, &address, "/metrics").await;
         let samples = samples(&page);
@@ -304,7 +305,7 @@ async fn who_is_left_without_a_quorum_is_not_ready_and_says_so_on_its_page() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_replica_is_halted_is_not_ready_and_the_others_are() {
+async fn only_node_with_halted_replica_is_not_ready() {
     let env = memory::env(47);
     let dev = formed(&env, false).await;
     let (order, leader) = by_role(&dev).await;
@@ -323,7 +324,7 @@ async fn a_node_whose_replica_is_halted_is_not_ready_and_the_others_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_broken_cell_of_three_takes_no_node_from_the_clients_and_is_named() {
+async fn one_halted_cell_of_three_is_reported_and_node_stays_ready() {
     let env = memory::env(48);
     let dev = crate::dev::cells_test::with_a_cell_each(&env).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -331,7 +332,7 @@ async fn one_broken_cell_of_three_takes_no_node_from_the_clients_and_is_named() 
     let odd = &dev.nodes()[0];
     let address = odd.addresses().admin.unwrap().to_string();
     ready_until(&env, &address, 200).await;
-    let cell = odd.cells().get(opened.cell).expect("it has a replica");
+    let cell = odd.cells().get(opened.cell).expect("the node has a replica of the cell");
     let chain = || cell.view.with(|cell, _| cell.state().meta().chain);
     while chain() == Default::default() {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -341,8 +342,8 @@ async fn one_broken_cell_of_three_takes_no_node_from_the_clients_and_is_named() 
     let mut halted = cell.group.halted();
     let halts = halted.wait_for(Option::is_some);
     let halts = timeout(Duration::from_secs(180), halts).await;
-    drop(halts.expect("it differs and stops"));
-    let expected = format!("ready\nits replica of {} is halted\n", cell.name);
+    drop(halts.expect("the diverged replica halts"));
+    let expected = format!("ready\nthe local replica of {} is halted\n", cell.name);
     let told = async {
         while fetched(&env, &address, "/readyz").await != (200, expected.clone()) {
             tokio::time::sleep(Duration::from_millis(100)).await;

@@ -1,7 +1,9 @@
-//! What a node shows of itself to Prometheus: every series of its parts on one page, and their manual.
-//! Promise: each number is read when it is asked for; nothing on the way of a message takes a lock or looks a
-//! label up for it; labels have few values, never a conversation or a customer.
-//! Not here: counting (`metrics` of each part), serving the page (`admin`).
+//! Collects the metrics of all node components into one Prometheus page and generates their
+//! reference documentation.
+//!
+//! Values are read at scrape time. The message path never takes a lock or looks up a label to
+//! record a metric. Labels have low cardinality and never identify a conversation or a customer.
+//! Each component records its own metrics, and `http_admin` serves the page.
 
 mod floor;
 mod manual;
@@ -38,23 +40,23 @@ use crate::telemetry::{self, Telemetry};
 
 pub use manual::manual;
 
-/// No disk is waited for longer when it is asked for its free space.
+/// Timeout for querying free disk space.
 const DISK_WAIT: Duration = Duration::from_secs(1);
 
 const BUILD_INFO: Series = Series {
     name: "antiphon_build_info",
     kind: Kind::Gauge,
-    help: "1, with the program's version and the node's place, to be joined to other series.",
+    help: "Always 1. The labels give the version, cluster, site and node, for joining with other metrics.",
     labels: &["version", "cluster", "site", "node"],
 };
 const READY: Series = Series {
     name: "antiphon_node_ready",
     kind: Kind::Gauge,
-    help: "1 while the node takes clients' calls; else 0.",
+    help: "1 if the node is ready to serve clients, otherwise 0.",
     labels: &[],
 };
 const UP_SECONDS: Series = Series {
-    name: "antiphon_node_up_seconds",
+    name: "antiphon_node_uptime_seconds",
     kind: Kind::Gauge,
     help: "Time since the node started.",
     labels: &[],
@@ -62,83 +64,87 @@ const UP_SECONDS: Series = Series {
 const CLOCK_OFFSET: Series = Series {
     name: "antiphon_clock_offset_seconds",
     kind: Kind::Gauge,
-    help: "How far the node's wall clock is ahead of its peers', by the one in their middle, looked at every 10 s; \
-           absent while no peer answers.",
+    help: "How far the node's wall clock is ahead of the median of its peers, measured every 10 s. \
+     Absent while no peer responds.",
     labels: &[],
 };
 const DISK_FREE: Series = Series {
     name: "antiphon_disk_free_bytes",
     kind: Kind::Gauge,
-    help: "Bytes that may still be written where the node keeps its data.",
+    help: "Free disk space available to the node's data directory.",
     labels: &[],
 };
 const LOG_FAILED: Series = Series {
     name: "antiphon_store_log_failed",
     kind: Kind::Gauge,
-    help: "1 when the write-ahead log has failed for good: the node acknowledges nothing any more; else 0.",
+    help: "1 if the write-ahead log has failed permanently and the node no longer acknowledges writes, otherwise 0.",
     labels: &[],
 };
 const SPOOL_MESSAGES: Series = Series {
     name: "antiphon_spool_messages",
     kind: Kind::Gauge,
-    help: "Customers' messages that were stored while the node reached no majority and have not got through yet.",
+    help: "Customer messages that were spooled while the node had no quorum and have not been delivered yet.",
     labels: &[],
 };
 const REGION_TO_MOVE: Series = Series {
-    name: "antiphon_region_to_move",
+    name: "antiphon_region_migration_pending",
     kind: Kind::Gauge,
-    help: "1 while a region's customers wait to begin in their site's own cell, and still begin in another; else absent. \
-           Shown by the control group's leader alone.",
+    help: "1 while a region's new conversations still start in another cell and are due to move to the \
+     site's own cell, otherwise absent. Reported only by the control group's leader.",
     labels: &["region", "from", "to"],
 };
 const SITE_STATE: Series = Series {
     name: "antiphon_site_state",
     kind: Kind::Gauge,
-    help: "1 with the state in which a site is declared to be: up, degraded, draining or down. Shown by the control group's \
-           leader alone, while it has a quorum. A node that reaches no majority shows its own site as isolated.",
+    help: "1 for the declared state of each site: up, degraded, draining or down. Reported only by the \
+     control group's leader, while it has a quorum. A node that cannot reach a majority reports \
+     its own site as isolated.",
     labels: &["site", "state"],
 };
 const REPLICA_HALTED: Series = Series {
     name: "antiphon_replica_halted",
     kind: Kind::Gauge,
-    help: "1 when this replica has stopped applying entries and serves nothing; its log and vote go on; else 0.",
+    help: "1 if this replica has stopped applying entries and serving requests, otherwise 0. A halted \
+     replica still replicates the log and votes.",
     labels: &["group"],
 };
 const ARCHIVE_WAITING: Series = Series {
-    name: "antiphon_archive_waiting",
+    name: "antiphon_archive_backlog",
     kind: Kind::Gauge,
-    help: "Conversations that have ended and not left the cell's state for the archives; at 10,000 nothing new is \
-           opened. Shown by the cell's leader alone.",
+    help: "Ended conversations that are still in the cell's state, waiting to be archived. At 10,000 \
+     the cell refuses new conversations. Reported only by the cell's leader.",
     labels: &["cell"],
 };
 const ARCHIVE_WAITING_BYTES: Series = Series {
-    name: "antiphon_archive_waiting_bytes",
+    name: "antiphon_archive_backlog_bytes",
     kind: Kind::Gauge,
-    help: "What they weigh; at 64 MiB nothing new is opened. Shown by the cell's leader alone.",
+    help: "Size of the ended conversations waiting to be archived. At 64 MiB the cell refuses new \
+     conversations. Reported only by the cell's leader.",
     labels: &["cell"],
 };
 const ARCHIVE_BYTES: Series = Series {
     name: "antiphon_archive_bytes",
     kind: Kind::Gauge,
-    help: "Bytes of the node's archive on disk, indexes included, looked at every 10 s.",
+    help: "Size of the node's archive on disk, including indexes, measured every 10 s.",
     labels: &[],
 };
 const ARCHIVE_COMPLETE: Series = Series {
     name: "antiphon_archive_complete",
     kind: Kind::Gauge,
-    help: "1 while everything that has left the cells' states and is kept is in the node's archive with the agreed hash; \
-           0 while it looks, or fetches something from another node.",
+    help: "1 if the node's archive contains every archived conversation within retention and matches \
+     the agreed hash. 0 while the node is checking its archive or fetching data from another \
+     node.",
     labels: &[],
 };
 
-/// Of what the node asks of services outside the cluster.
+/// Metrics for calls to external services.
 const OUTSIDE: [Series; 3] = [
     telemetry::SPANS_SENT,
     telemetry::SPANS_DROPPED,
     intake_hook::ANSWERS,
 ];
 
-/// Every series, in the order of the page.
+/// Returns every metric, in output order.
 fn table() -> Vec<Series> {
     let node = [
         BUILD_INFO,
@@ -208,19 +214,19 @@ fn table() -> Vec<Series> {
     table
 }
 
-/// What the page is read from.
+/// The sources from which the metrics page is rendered.
 pub(crate) struct Metrics {
     pub(crate) account: Arc<Account>,
     pub(crate) rpc: Arc<RpcMetrics>,
     pub(crate) telemetry: Telemetry,
-    /// Whether this node reaches a majority.
+    /// Reports whether this node can reach a majority.
     pub(crate) touch: Touch,
     pub(crate) dir: PathBuf,
-    /// Of the node, as the build's information has them.
+    /// The label values for `antiphon_build_info`.
     pub(crate) place: Placed,
 }
 
-/// Where a node stands.
+/// The cluster, site and node names that identify a node.
 pub(crate) struct Placed {
     pub(crate) cluster: String,
     pub(crate) site: String,
@@ -228,7 +234,7 @@ pub(crate) struct Placed {
 }
 
 impl Metrics {
-    /// The whole page as it is now.
+    /// Renders all metrics with their current values.
     pub(crate) async fn page(&self, is_ready: bool) -> String {
         let account = &self.account;
         let mut page = Page::default();
@@ -245,7 +251,7 @@ impl Metrics {
         if let Some(ms) = account.notes.clock_ahead_ms() {
             offset.sample(&[], ms as f64 / 1_000.0);
         }
-        // A disk that does not answer is left out: no number is better than an old one.
+        // Omit the sample if the disk does not respond. A missing value is better than a stale one.
         let free = account.env.disk.free_space(&self.dir);
         let mut disk = page.series(&DISK_FREE);
         if let Ok(Ok(bytes)) = timeout(DISK_WAIT, free).await {
@@ -302,7 +308,7 @@ impl Metrics {
         let mut duration = page.series(&api::metrics::DURATION);
         for method in self.rpc.methods() {
             let took = method.took.as_ref().map(|took| took.read());
-            // A method that nobody has called would be fifteen lines of zeros.
+            // Skip methods that were never called. Each would add fifteen lines of zeros.
             if let Some(took) = took.filter(|took| took.count() > 0) {
                 duration.histogram(&[&method.service, &method.method], &took);
             }
@@ -404,8 +410,8 @@ impl Metrics {
         let mut quotes = page.series(&api::WAIT_QUOTES);
         for cell in &cells {
             let counts = cell.floor.quotes();
-            quotes.sample(&[&cell.name, "yes"], counts.kept.get());
-            quotes.sample(&[&cell.name, "no"], counts.missed.get());
+            quotes.sample(&[&cell.name, "true"], counts.kept.get());
+            quotes.sample(&[&cell.name, "false"], counts.missed.get());
         }
     }
 
@@ -430,7 +436,7 @@ impl Metrics {
         page.one(&ARCHIVE_COMPLETE, u8::from(view.complete));
     }
 
-    /// Of the cells that this node leads.
+    /// Returns the contact center metrics of the cells that this node leads.
     fn floors(&self) -> Vec<Floor> {
         let cells = self.account.cells.all();
         let led = cells
@@ -442,7 +448,8 @@ impl Metrics {
     }
 }
 
-/// `led` is what the control group's leader knows.
+/// Writes the pending region migration, if any. The control state is `Some` only on the control
+/// group's leader.
 fn region_to_move(page: &mut Page, led: Option<&ControlParts>) {
     let mut regions = page.series(&REGION_TO_MOVE);
     let Some(control) = led else { return };
@@ -452,8 +459,8 @@ fn region_to_move(page: &mut Page, led: Option<&ControlParts>) {
     }
 }
 
-/// `declared` is what a leader of the control group knows that has a quorum; `isolated` the own site of a node that reaches
-/// none.
+/// Writes the state of each site. `declared` is the control state if this node leads the control
+/// group with a quorum. `isolated` is this node's site if it cannot reach a majority.
 fn site_states(page: &mut Page, declared: Option<&ControlParts>, isolated: Option<&str>) {
     let mut states = page.series(&SITE_STATE);
     if let Some(site) = isolated {
@@ -476,7 +483,7 @@ fn site_states(page: &mut Page, declared: Option<&ControlParts>, isolated: Optio
     }
 }
 
-/// A group's replica at one moment.
+/// A snapshot of the metrics of one Raft replica.
 struct Shown {
     name: String,
     status: GroupStatus,
@@ -500,7 +507,7 @@ impl Shown {
         }
     }
 
-    /// Voters that have answered of late, the leader included.
+    /// Returns the number of voters that responded recently, including the leader.
     fn reachable_voters(&self) -> u64 {
         let answered = self.status.followers.iter().filter(|follower| {
             self.status.voters.contains(&follower.node)

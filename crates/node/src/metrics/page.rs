@@ -1,23 +1,24 @@
-//! A page of series in Prometheus' text format, version 0.0.4.
-//! Promise: each series comes once, with help and kind before its samples; labels and help are escaped, so
-//! that no name of a floor plan can end a line.
-//! Not here: which series there are (`mod`).
+//! A writer for the Prometheus text exposition format, version 0.0.4.
+//!
+//! Each metric is written once, with its `HELP` and `TYPE` lines before its samples. Label values
+//! and help text are escaped, so a name from the routing configuration cannot inject a line break.
+//! The parent module lists the metrics.
 
 use std::fmt::{Display, Write as _};
 
 use runtime::measure::{Counted, Kind, Series};
 
-/// Microseconds of a second.
+/// Microseconds per second.
 const SECOND_US: f64 = 1_000_000.0;
 
-/// A page that is being written.
+/// A metrics page under construction.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     text: String,
 }
 
 impl Page {
-    /// Begins the next series.
+    /// Writes the `HELP` and `TYPE` lines of a metric and returns a writer for its samples.
     pub(super) fn series(&mut self, series: &Series) -> Samples<'_> {
         let Series {
             name, kind, help, ..
@@ -31,7 +32,7 @@ impl Page {
         }
     }
 
-    /// A series with one sample and no label.
+    /// Writes a metric that has a single sample and no labels.
     pub(super) fn one(&mut self, series: &Series, value: impl Display) {
         self.series(series).sample(&[], value);
     }
@@ -41,32 +42,34 @@ impl Page {
     }
 }
 
-/// Takes the samples of one series.
+/// Writes the samples of one metric.
 pub(super) struct Samples<'p> {
     text: &'p mut String,
     series: Series,
 }
 
 impl Samples<'_> {
-    /// A sample with the values of the series' labels, in their order.
+    /// Writes a counter or gauge sample. `values` are the label values, in the order of the
+    /// metric's labels.
     pub(super) fn sample(&mut self, values: &[&str], value: impl Display) {
         debug_assert!(
             matches!(self.series.kind, Kind::Counter | Kind::Gauge),
-            "it is one number"
+            "the metric must be a counter or a gauge"
         );
         self.write("", values, None, value);
     }
 
-    /// Sum and count, of what is counted in milliseconds or, without `ms`, in ones.
+    /// Writes the sum and count of a summary. The sum is divided by the given divisor, for example
+    /// 1,000 to convert milliseconds to seconds.
     pub(super) fn summary(&mut self, values: &[&str], (sum, per_one): (u64, f64), count: u64) {
-        debug_assert_eq!(self.series.kind, Kind::Summary, "it is sum and count");
+        debug_assert_eq!(self.series.kind, Kind::Summary, "the metric must be a summary");
         self.write("_sum", values, None, sum as f64 / per_one);
         self.write("_count", values, None, count);
     }
 
-    /// All that a histogram has counted.
+    /// Writes the cumulative buckets, sum and count of a histogram, in seconds.
     pub(super) fn histogram(&mut self, values: &[&str], counted: &Counted) {
-        debug_assert_eq!(self.series.kind, Kind::Histogram, "it has bounds");
+        debug_assert_eq!(self.series.kind, Kind::Histogram, "the metric must be a histogram");
         let mut within = 0;
         for (at, count) in counted.counts.iter().enumerate() {
             within += count;
@@ -84,7 +87,7 @@ impl Samples<'_> {
         debug_assert_eq!(
             values.len(),
             self.series.labels.len(),
-            "each label has a value"
+            "every label needs exactly one value"
         );
         self.text.push_str(self.series.name);
         self.text.push_str(suffix);
@@ -113,7 +116,7 @@ impl Samples<'_> {
 }
 
 fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
-    // Writing to a string does not fail.
+    // Writing to a string cannot fail.
     let _ = text.write_fmt(what);
 }
 
@@ -140,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_in_a_name_or_a_help_ends_a_line() {
+    fn label_values_and_help_are_escaped() {
         let mut page = Page::default();
         let gauge = series(Kind::Gauge, &["queue", "site"]);
         page.series(&gauge).sample(&["a\"b\\c\nd", "fra"], 7);
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_is_shown_in_seconds_and_adds_up() {
+    fn histogram_is_cumulative_and_in_seconds() {
         let histogram = Histogram::new(&[500, 1_000_000]);
         for us in [400, 600, 2_000_000] {
             histogram.count(Duration::from_micros(us));
@@ -175,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_is_a_sum_and_a_count() {
+    fn summary_has_sum_and_count() {
         let mut page = Page::default();
         page.series(&series(Kind::Summary, &[]))
             .summary(&[], (1_500, 1_000.0), 2);

@@ -1,7 +1,7 @@
-//! What the system says of this process.
-//! Promise: what the system does not say is left out; names and units are those that every Prometheus
-//! client uses.
-//! Not here: several nodes in one process share these numbers.
+//! Standard process metrics, with the names and units that Prometheus client libraries use.
+//!
+//! A value is omitted if the operating system does not provide it. Nodes that share a process
+//! report the same values.
 
 use runtime::Usage;
 use runtime::measure::{Kind, Series};
@@ -11,7 +11,7 @@ use super::page::Page;
 const CPU: Series = Series {
     name: "process_cpu_seconds_total",
     kind: Kind::Counter,
-    help: "User and system time of the process.",
+    help: "Total user and system CPU time of the process.",
     labels: &[],
 };
 const RESIDENT: Series = Series {
@@ -27,10 +27,10 @@ const OPEN_FDS: Series = Series {
     labels: &[],
 };
 
-/// All of them, in the order of the page.
+/// All process metrics, in output order.
 pub(super) const SERIES: &[Series] = &[CPU, RESIDENT, OPEN_FDS];
 
-/// Writes what the system says.
+/// Writes the process metrics that the operating system provides.
 pub(super) fn write(page: &mut Page, usage: &dyn Usage) {
     if let Some(seconds) = usage.cpu_seconds() {
         page.one(&CPU, seconds);

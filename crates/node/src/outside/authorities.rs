@@ -1,7 +1,8 @@
-//! Whose word is taken for a service's certificate.
-//! Promise: the file that is named, or the one of the system, and never everybody; what cannot be read is told with
-//! what to do.
-//! Not here: the handshake (rustls with ring, through tonic).
+//! Loads the CA certificates used to verify an external service's TLS certificate.
+//!
+//! The roots come from the configured file or from the system bundle, and verification is never
+//! disabled. If they cannot be read, the error says what to do. tonic performs the handshake, using
+//! rustls with ring.
 
 use std::path::Path;
 
@@ -14,17 +15,18 @@ use crate::files;
 
 use super::Outside;
 
-/// Where systems keep the authorities that they trust in one file: Debian and Alpine, Fedora, SUSE, and the BSDs' name.
+/// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and the BSDs, in that order.
 const OF_SYSTEM: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
-/// How a certificate begins in PEM.
+/// The marker that starts a PEM certificate.
 const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
-/// The authorities by the configuration.
+/// Reads the service's configured CA file, or the first system bundle that exists if none is
+/// configured.
 pub(super) async fn read(service: &Outside<'_>, env: &Env) -> Result<Certificate, NodeError> {
     let named = service.ca_file;
     let one = [named];
@@ -41,11 +43,11 @@ pub(super) async fn read(service: &Outside<'_>, env: &Env) -> Result<Certificate
         let found = files::read(env, Path::new(file)).await;
         match found.map_err(|error| failed(&error.to_string()))? {
             Some(pem) if holds_one(&pem) => return Ok(Certificate::from_pem(pem)),
-            Some(_) => return Err(failed("there is no certificate in PEM in it")),
+            Some(_) => return Err(failed("the file contains no PEM certificate")),
             None => {}
         }
     }
-    Err(failed("there is no such file"))
+    Err(failed("file not found"))
 }
 
 fn holds_one(pem: &Bytes) -> bool {

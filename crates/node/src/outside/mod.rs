@@ -1,7 +1,8 @@
-//! Services outside the cluster that a node calls: how they are reached, and why they were not.
-//! Promise: dialled through the node's network when first needed; with TLS nobody is trusted whom no known authority
-//! signed for.
-//! Not here: what they are asked (`telemetry`, `intake_hook`).
+//! Outbound gRPC connections to services outside the cluster.
+//!
+//! Connections are opened lazily through the node's network abstraction. With TLS, the server's
+//! certificate must be signed by a trusted CA. The `telemetry` and `intake_hook` modules make the
+//! calls.
 
 mod authorities;
 
@@ -15,19 +16,21 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 
 use crate::error::NodeError;
 
-/// Causes of causes that a failure is followed through.
+/// Maximum depth to which an error's source chain is followed.
 const SOURCES_MAX: usize = 8;
 
-/// A service as the configuration names it.
+/// The configuration of an external service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outside<'c> {
-    /// The key that names it; the one with `_ca_file` behind it names its authorities.
+    /// The configuration key for the service's address. The same key with the suffix `_ca_file`
+    /// sets its CA file.
     pub(crate) key: &'static str,
-    /// `http://host:port` or `https://host:port`.
+    /// The service's URL: `http://host:port` or `https://host:port`.
     pub(crate) address: &'c str,
-    /// PEM file of the authorities for its certificate; empty for those of the system.
+    /// The path of a PEM file with the trusted CA certificates. If empty, the system bundle is
+    /// used.
     pub(crate) ca_file: &'c str,
-    /// A connection takes no longer.
+    /// The connection timeout.
     pub(crate) connect_within: Duration,
 }
 
@@ -36,17 +39,17 @@ impl Outside<'_> {
         self.address.starts_with("https://")
     }
 
-    /// The way to it.
+    /// Builds a connector for the service.
     ///
     /// # Errors
-    /// When its address cannot be used, or the authorities for its certificate cannot be read.
+    /// Fails if the address is invalid or the CA certificates cannot be read.
     pub(crate) async fn way(&self, env: &Env) -> Result<Way, NodeError> {
         let endpoint = Endpoint::from_shared(self.address.to_owned());
         let endpoint = endpoint.map_err(std::io::Error::other)?;
         let endpoint = match self.is_encrypted() {
             true => {
                 let host = endpoint.uri().host().unwrap_or_default();
-                // An address of the sixth version stands in brackets in a URI, and without them in a certificate.
+                // An IPv6 address has brackets in a URI but not in a certificate.
                 let host = host.trim_matches(['[', ']']).to_owned();
                 let tls = ClientTlsConfig::new()
                     .domain_name(host)
@@ -62,20 +65,20 @@ impl Outside<'_> {
     }
 }
 
-/// The way to a service.
+/// Creates connections to one external service.
 pub(crate) struct Way {
     endpoint: Endpoint,
     network: Arc<dyn Network>,
 }
 
 impl Way {
-    /// Another connection, dialled when it is first needed and again whenever it breaks.
+    /// Creates a new channel that connects on first use and reconnects after a failure.
     pub(crate) fn connection(&self) -> Channel {
         let network = self.network.clone();
         let connector = tower::service_fn(move |uri: Uri| {
             let network = network.clone();
             async move {
-                // The configuration is refused without a port.
+                // Configuration validation guarantees that the address includes a port.
                 let address = uri.authority().map_or("", |authority| authority.as_str());
                 network.dial(address).await.map(TokioIo::new)
             }
@@ -84,7 +87,8 @@ impl Way {
     }
 }
 
-/// The first cause of a failure, which alone says what is wrong with a connection; else what the service said.
+/// Returns the root cause of a failed call, which is the only useful description of a connection
+/// error. Falls back to the service's own message.
 pub(crate) fn reason_of(status: &Status) -> String {
     let mut reason = status.message().to_owned();
     let mut source = std::error::Error::source(status);

@@ -1,7 +1,8 @@
-//! Sending on what was kept, once the site reaches the others.
-//! Promise: one message of a customer at a time, in the order of keeping; one that is not acknowledged stays and holds
-//! back only what the same customer has said since.
-//! Not here: keeping (`spool`).
+//! Delivers spooled messages once the site can reach the rest of the cluster again.
+//!
+//! Each customer's messages are delivered one at a time, in the order they were spooled. A message
+//! stays in the spool until it is acknowledged, and it blocks only later messages from the same
+//! customer. The parent module decides what to spool.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,29 +20,34 @@ use tokio::time::{Instant, sleep};
 use super::Spool;
 use crate::homes::ControlHomes;
 
-/// Pause before what was not taken is sent on again, and before a site that has just come back is asked at all.
+/// Interval between delivery passes. It is both the retry delay and the longest wait before
+/// delivery starts after the site reconnects.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The same for a customer of whom a message was refused with a plain no, as by a queue that is closed or an account that is gone.
+/// Retry delay for a customer whose message got a non-retryable refusal, for example because the
+/// queue is closed or the channel account was deleted.
 const REFUSED_AGAIN: Duration = Duration::from_secs(30);
-/// Customers at a time: 10,000 messages over 200 ms take a minute.
+/// Number of customers whose messages are delivered concurrently. At 200 ms each, 10,000 messages
+/// take a minute.
 const AT_ONCE: usize = 32;
 
-/// A message that its owner does not take for now, whoever is asked. What its customer says next is told the same, or gets through.
+/// A spooled message that the cell currently refuses, regardless of which node sends it. The
+/// customer's next message either gets the same refusal or succeeds.
 pub(super) struct Refused {
     number: u64,
-    /// It is sent again after this.
+    /// Delay before the next delivery attempt.
     again: Duration,
 }
 
 impl Spool {
-    /// Sends on what is kept until the node stops.
+    /// Delivers spooled messages until the node stops.
     pub(super) async fn run(self, stop: Stop) {
         stop.unless(self.send_on()).await;
     }
 
     async fn send_on(&self) {
         let mut waiting = self.0.shelf.follow();
-        // Messages that their owners do not take for now, and until when their customers rest. Nobody else waits for that.
+        // Refused messages, with the time until which their customers are skipped. Other customers
+        // are not delayed.
         let mut refused = BTreeMap::<u64, Instant>::new();
         while waiting.wait_for(|count| *count > 0).await.is_ok() {
             let now = Instant::now();
@@ -50,7 +56,7 @@ impl Spool {
                 let first = messages.first();
                 first.is_some_and(|(number, _)| refused.contains_key(number))
             };
-            // Those of a cell out of reach would keep the others waiting.
+            // Skip customers whose cell is unreachable, because they would delay the others.
             let mut customers = self.0.shelf.by_customer();
             customers.retain(|messages| !rests(messages) && self.can_send(messages));
             let sending = stream::iter(customers).map(|messages| self.send_all(messages));
@@ -65,12 +71,13 @@ impl Spool {
     fn can_send(&self, messages: &[(u64, Arc<SpooledMessage>)]) -> bool {
         let first = messages.first();
         let cell = first.and_then(|(_, kept)| self.cell_of(kept));
-        // What names no cell is refused on its way.
+        // If the message has no valid cell, try it anyway so that it gets refused.
         cell.is_none_or(|cell| self.has_way(cell))
     }
 
-    /// Whether it is worth sending something on to a cell. A way to its leader through a third node says nothing of a majority, so
-    /// that what is new is still kept where it does not get through.
+    /// Returns true if delivery to a cell is worth attempting, either directly or through a relay.
+    /// A relay path to the leader does not imply a quorum, so new messages are still spooled if
+    /// they cannot be delivered.
     pub(super) fn has_way(&self, cell: CellId) -> bool {
         self.0.touch.reaches(cell) || self.0.doors.has_detour(cell.0)
     }
@@ -86,15 +93,15 @@ impl Spool {
         }
     }
 
-    /// Sends the messages of one customer, up to the first one that is not taken; that one, if it was refused with a plain no or
-    /// for a full queue.
+    /// Delivers one customer's messages in order and stops at the first failure. Returns that
+    /// message if its refusal is non-retryable or the queue is full.
     pub(super) async fn send_all(
         &self,
         messages: Vec<(u64, Arc<SpooledMessage>)>,
     ) -> Option<Refused> {
         for (number, kept) in messages {
             if !self.0.shelf.has(number) {
-                // An operator has let go of it while those before it were on their way.
+                // An operator dropped this message while earlier ones were being delivered.
                 continue;
             }
             let SpooledMessage { message, otherwise } = (*kept).clone();
@@ -105,11 +112,12 @@ impl Spool {
             };
             match sent {
                 Ok(()) => {}
-                // Its client has said something else under this id since: that is the message.
+                // The client has since sent different content with this request ID, and that
+                // message wins.
                 Err(refusal) if refusal.reason() == ErrorReason::RequestIdReused => {}
                 Err(refusal) if refusal.retry_after_ms > 0 => {
                     let reason = api::errors::reason_text(refusal.reason());
-                    tracing::debug!(reason, "a kept message has to wait");
+                    tracing::debug!(reason, "delivery of a spooled message is delayed");
                     let again = Duration::from_millis(refusal.retry_after_ms);
                     let is_full = refusal.reason() == ErrorReason::QueueFull;
                     return is_full.then_some(Refused { number, again });
@@ -118,7 +126,7 @@ impl Spool {
                     let reason = api::errors::reason_text(refusal.reason());
                     tracing::warn!(
                         reason,
-                        "a kept message of a customer was refused; it stays and is sent again"
+                        "a spooled customer message was refused; it stays in the spool and will be retried"
                     );
                     self.0.shelf.note_refused(number, reason);
                     let again = REFUSED_AGAIN;
@@ -126,15 +134,16 @@ impl Spool {
                 }
             }
             if let Err(error) = self.0.shelf.forget(number).await {
-                // It is sent again under its id, which does no harm.
-                tracing::warn!(%error, "a kept message was sent on and could not be forgotten");
+                // The message will be sent again with the same request ID, which is idempotent.
+                tracing::warn!(%error, "failed to remove a delivered message from the spool");
                 return None;
             }
         }
         None
     }
 
-    /// Sends one message, or begins another conversation with it when its own has ended.
+    /// Delivers one message. If its conversation has ended, opens a new conversation with the
+    /// message instead.
     async fn send(&self, message: SendRequest, otherwise: OpenRequest) -> Result<(), Refusal> {
         let conversation = api::check::conversation(&message.conversation_id)?;
         let opening = OpenRequest {
@@ -161,7 +170,8 @@ impl Spool {
         self.begin(opening).await
     }
 
-    /// Begins a conversation, or goes on with the one that the customer has begun elsewhere meanwhile.
+    /// Opens a conversation, or continues the one that the customer has opened elsewhere in the
+    /// meantime.
     async fn begin(&self, opening: OpenRequest) -> Result<(), Refusal> {
         let home = self.home_of(&opening)?;
         self.ask(home.0, forward_call::Request::Open(opening)).await

@@ -1,8 +1,14 @@
-//! Customers' messages that a site keeps on disk while it does not reach the majority of their cell.
-//! Promise: `STORED_HERE` is said only of what is durable here, and at a second node of the site where one answers; what
-//! is kept goes on under its own id and in its order once the site reaches the others, and is forgotten only when it is
-//! acknowledged; nobody reads it before.
-//! Not here: the files (`shelf`), which queues want it (`domain::plan`), what clients make of it (`client`).
+//! Spools customer messages to disk while a site cannot reach a quorum of their cell.
+//!
+//! A client gets `SPOOLED` only after its message is durable on this node, and on a second node in
+//! the site if one responds. When the site reconnects, messages are delivered in order with their
+//! original request IDs, and each is removed only after it is acknowledged. Its text is not shown
+//! to agents or operators before delivery.
+//!
+//! `Spool` wraps the forwarder and intercepts customer messages. The `store` module manages the
+//! files, `deliver` retries in the background, `order` keeps new messages behind spooled ones, and
+//! `admin` implements the operator commands. The routing configuration enables spooling per queue,
+//! and the `client` crate handles the `SPOOLED` response.
 
 mod deliver;
 mod order;
@@ -37,19 +43,22 @@ use crate::refuse;
 use shelf::NotKept;
 pub use shelf::Shelf;
 
-/// A node that does not reach the cell's majority still asks the owner, who may just have come back, for so long: a round trip between
-/// far sites and a commit.
+/// How long a node without a reachable quorum still tries the leader before spooling, in case it
+/// has just come back. This covers a round trip between distant sites and a commit.
 const ASK_WAIT: Duration = Duration::from_millis(500);
-/// Other nodes of the site are waited for no longer, and each no longer than half of it: one that hangs leaves time for another one.
+/// Total timeout for copying to another node in the site. Each node gets half of it, so that a hung
+/// node leaves time to try another.
 const COPY_WAIT: Duration = Duration::from_secs(1);
-/// The node that keeps a message in this one's place has it copied first.
+/// Timeout for delegating a message to another node in the site. It includes the time that node
+/// needs to make its own copy.
 const PASS_WAIT: Duration = COPY_WAIT.saturating_mul(2);
-/// Whoever was told that a message is kept asks again after this: then its site may be back.
+/// Retry hint in a `SPOOLED` response, in milliseconds. The site may have reconnected by then.
 const RETRY_MS: u64 = 2_000;
-/// Between two warnings of messages that cannot be kept: on a full disk that is every one.
+/// Minimum interval between warnings about messages that cannot be spooled. On a full disk, every
+/// message fails.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// What a spool is made of.
+/// Dependencies and shared state of a `Spool`.
 pub(crate) struct SpoolParts {
     pub(crate) node: u64,
     pub(crate) site: String,
@@ -57,15 +66,15 @@ pub(crate) struct SpoolParts {
     pub(crate) doors: Doors,
     pub(crate) cells: Cells,
     pub(crate) control: StateWatch,
-    /// Whether this node reaches the majority of a cell.
+    /// Reports whether this node can reach a quorum of a cell.
     pub(crate) touch: Touch,
     pub(crate) calendar: Calendar,
-    /// When the log last said that something could not be kept.
+    /// Throttles warnings about messages that cannot be spooled.
     pub(crate) told: Seldom,
 }
 
-/// The way to the owners for this node's clients, on which a customer's message is kept where it cannot get through.
-/// Cheap to clone.
+/// Forwards this node's client requests to leaders, and spools customer messages that cannot be
+/// delivered. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Spool(Arc<SpoolParts>);
 
@@ -101,7 +110,7 @@ impl Door for Spool {
 }
 
 impl Spool {
-    /// A spool that sends on what it has until the node stops.
+    /// Creates the spool and starts its delivery task, which runs until the node stops.
     pub(crate) fn start(parts: SpoolParts, env: &runtime::Env, stop: Stop) -> Self {
         let spool = Self(Arc::new(parts));
         let sending = spool.clone().run(stop);
@@ -109,24 +118,25 @@ impl Spool {
         spool
     }
 
-    /// Messages that wait here.
+    /// Returns the number of messages in the spool.
     pub(crate) fn waiting(&self) -> usize {
         self.0.shelf.waiting()
     }
 
-    /// How many of them were refused with a plain no.
+    /// Returns the number of spooled messages that got a non-retryable refusal.
     pub(crate) fn refused(&self) -> usize {
         self.0.shelf.refused()
     }
 
-    /// Asks the owner; where there is none within reach, what a customer says is kept if its queue wants that.
+    /// Forwards a customer message to the leader. If no leader is reachable, spools it if its queue
+    /// allows that.
     async fn ask_or_keep(&self, call: ForwardCall) -> CallAnswer {
         let doors = &self.0.doors;
         let is_far = !self.0.touch.reaches(CellId(call.group));
         if !is_far || !self.may_keep(&call) {
             return doors.call(call).await;
         }
-        // Keeping it needs time as well.
+        // Leave half of the timeout for spooling.
         let wait = ASK_WAIT.min(patience(&call) / 2);
         let asked = ForwardCall {
             deadline_ms: millis(wait).max(1),
@@ -134,7 +144,8 @@ impl Spool {
         };
         match doors.call(asked).await {
             Err(refusal) if has_no_owner(&refusal) => {
-                // What may have been taken is not refused.
+                // A message that may already have been accepted must not be refused because the
+                // queue is closed.
                 let may_be_done = refusal.reason() == ErrorReason::OutcomeUnknown;
                 match self.closed(&call).filter(|_| !may_be_done) {
                     Some(closed) => Err(closed),
@@ -145,7 +156,8 @@ impl Spool {
         }
     }
 
-    /// Keeps what a customer says, and says so; `None` where the queue does not want that, or it could not be kept.
+    /// Spools a customer message and returns the refusal to send to the client, normally `SPOOLED`.
+    /// Returns `None` if the queue does not allow spooling or the write failed.
     async fn keep(&self, call: &ForwardCall) -> Option<Refusal> {
         match &call.request {
             Some(forward_call::Request::Send(message)) => self.keep_message(message).await,
@@ -160,7 +172,9 @@ impl Spool {
         }
     }
 
-    /// Whether what a customer says may be kept, as far as the floor plan alone says so: it does where somebody new writes.
+    /// Returns false if the routing configuration rules out spooling this call. That is decided
+    /// here only for a call that opens a conversation. Other messages are checked when they are
+    /// spooled.
     fn may_keep(&self, call: &ForwardCall) -> bool {
         match &call.request {
             Some(forward_call::Request::Open(opening)) => {
@@ -170,8 +184,11 @@ impl Spool {
         }
     }
 
-    /// What the queue of a conversation wants is known at the members of its cell: most cells have one or two at a site. A
-    /// node that has left the cell knows of no conversation that began since.
+    /// Spools a message of an existing conversation, delegating to another node if this one is not
+    /// a member of the cell.
+    ///
+    /// Only members know the conversation's queue, and most cells have one or two members per site.
+    /// A former member does not know conversations that started after it left.
     async fn keep_message(&self, message: &SendRequest) -> Option<Refusal> {
         let conversation = api::check::conversation(&message.conversation_id).ok()?;
         match self.0.cells.seat(conversation.cell) {
@@ -180,8 +197,8 @@ impl Spool {
         }
     }
 
-    /// What somebody new is told whose queue is closed now: an owner would have said the same. Whoever has a conversation open,
-    /// or something kept here, goes on with that.
+    /// Returns the refusal that the leader would give a new customer whose queue is closed now.
+    /// Returns `None` for a customer who has an open conversation or spooled messages.
     fn closed(&self, call: &ForwardCall) -> Option<Refusal> {
         let Some(forward_call::Request::Open(opening)) = &call.request else {
             return None;
@@ -199,15 +216,17 @@ impl Spool {
         api::closed_now(&stored.plan, &queue, whose, self.0.calendar.now_ms())
     }
 
-    /// The queue of the conversation that a customer has open, as far as that is known here.
+    /// Returns the queue of the customer's open conversation, if the local replica has one.
     fn joined(&self, home: CellId, open: &Open) -> Option<QueueId> {
         let cell = self.0.cells.seat(home)?;
         cell.view.with(|cell, _| queue_of_open(cell, open))
     }
 
-    /// Whether the queue to which an opening leads wants it to be kept, and its account lets it be kept at this site. The text
-    /// is not read for that: rows of the intake table that ask for words are left out. Who has a conversation open, as far as
-    /// is known here, writes into that one.
+    /// Returns true if the target queue of an open request allows spooling and the channel
+    /// account's data residency rules allow it at this site.
+    ///
+    /// The message text is not examined, so intake rules that match on words are skipped. If the
+    /// local replica has an open conversation for the customer, that conversation's queue is used.
     fn wants_opening(&self, home: CellId, opening: &OpenRequest) -> bool {
         let control = self.0.control.latest();
         let opens = api::convert::open(opening.clone(), &self.0.site);
@@ -221,7 +240,7 @@ impl Spool {
             && rules.is_some_and(|rules| rules.when_isolated == WhenIsolated::Store)
     }
 
-    /// Has the node of this site keep a message that votes in its cell.
+    /// Delegates spooling to a node in this site that is a voter in the cell.
     async fn pass(&self, cell: CellId, message: &SendRequest) -> Option<Refusal> {
         let near = {
             let control = self.0.control.latest();
@@ -229,7 +248,7 @@ impl Spool {
             let voters = cell.members.iter().chain(&cell.deputies);
             let near = voters.filter(|(site, _)| site.as_str() == self.0.site);
             let near = near.map(|(_, node)| node.0);
-            // Of two nodes either will do.
+            // If there are two such nodes, prefer one that is connected.
             near.min_by_key(|node| !self.0.doors.is_connected(*node))?
         };
         let request = forward_call::Request::Spool(SpooledMessage {
@@ -238,13 +257,14 @@ impl Spool {
         });
         match self.0.doors.node_act(near, request, PASS_WAIT).await? {
             Ok(_) => Some(stored_here(&self.0.site)),
-            // It may be kept, or has been used: a plain "not done" would be wrong.
+            // The message may have been spooled or its ID reused, so it would be wrong to report it
+            // as not executed.
             Err(refusal) if refusal.reason() != ErrorReason::NotLeader => Some(refusal),
             Err(_) => None,
         }
     }
 
-    /// Keeps a message if the queue of its conversation wants that, as the replica here knows it.
+    /// Spools a message if its conversation's queue allows that, according to the local replica.
     async fn judge(&self, message: &SendRequest) -> Option<Refusal> {
         let kept = SpooledMessage {
             otherwise: Some(self.otherwise(message)?),
@@ -255,7 +275,7 @@ impl Spool {
 
     fn tell_not_kept(&self, error: &NotKept) {
         if self.0.told.is_due(TOLD_EVERY) {
-            tracing::warn!(%error, "customers' messages cannot be kept here");
+            tracing::warn!(%error, "cannot spool customer messages on this node");
         }
     }
 
@@ -272,8 +292,9 @@ impl Spool {
         Some(stored_here(&self.0.site))
     }
 
-    /// What is asked should the conversation have ended when the message gets through; `None` where the queue refuses
-    /// such messages, or the conversation is not known here.
+    /// Builds the open request to use if the conversation has ended by the time the message is
+    /// delivered. Returns `None` if the queue does not allow spooling or the local replica does not
+    /// have the conversation.
     fn otherwise(&self, message: &SendRequest) -> Option<OpenRequest> {
         let id = api::check::conversation(&message.conversation_id).ok()?;
         let cell = self.0.cells.seat(id.cell)?;
@@ -284,8 +305,11 @@ impl Spool {
         })
     }
 
-    /// Has another node of the site keep it as well, if one answers: each of them sends it on, and it becomes one. What was kept
-    /// of the customer before goes there first: that node may have been away then, and would send on the later message alone.
+    /// Copies a spooled message to another node in the site, if one responds. Both nodes deliver
+    /// it, and the leader deduplicates it.
+    ///
+    /// The customer's earlier messages are copied first. The other node may have missed them, and
+    /// would otherwise deliver the later message out of order.
     async fn copy(&self, kept: &SpooledMessage) {
         let messages = self.0.shelf.of(shelf::customer_of(kept));
         let control = self.0.control.latest();
@@ -303,11 +327,11 @@ impl Spool {
                 }
             }
         };
-        // Without it the message is on this disk all the same.
+        // Even without a copy, the message is durable on the local disk.
         timeout(COPY_WAIT, copying).await.ok();
     }
 
-    /// Whether a node has taken copies of all these.
+    /// Copies `messages` to a node in order. Returns true if it stored all of them.
     async fn copy_to(&self, node: u64, messages: &[(u64, Arc<SpooledMessage>)]) -> bool {
         for (_, kept) in messages {
             let request = forward_call::Request::Spool(SpooledMessage::clone(kept));
@@ -319,10 +343,12 @@ impl Spool {
         true
     }
 
-    /// Keeps a copy for another node of the site, or a message in the place of one that is no member of its cell.
+    /// Stores a copy for another node in the site, or spools a message on behalf of a node that is
+    /// not a member of its cell.
     ///
     /// # Errors
-    /// When there is no room, or the disk fails; `NOT_LEADER` where its queue does not want it to be kept.
+    /// Fails if the spool is full or the disk fails. Returns `NOT_LEADER` if the message's queue
+    /// does not allow spooling.
     pub(crate) async fn keep_copy(&self, kept: SpooledMessage) -> CallAnswer {
         if kept.otherwise.is_none() {
             let message = kept.message.unwrap_or_default();
@@ -338,13 +364,13 @@ impl Spool {
             Ok(()) => Ok(forward_answer::Response::Spool(SpoolResponse {})),
             Err(error) => {
                 self.tell_not_kept(&error);
-                Err(refuse::exhausted("kept messages", shelf::MESSAGES_MAX))
+                Err(refuse::exhausted("spooled messages", shelf::MESSAGES_MAX))
             }
         }
     }
 }
 
-/// Whether a call stores something that a customer says.
+/// Returns true if the call carries a customer message.
 fn says_something(call: &ForwardCall) -> bool {
     match &call.request {
         Some(forward_call::Request::Send(_)) => true,
@@ -353,7 +379,7 @@ fn says_something(call: &ForwardCall) -> bool {
     }
 }
 
-/// The queue of the conversation that a customer has open.
+/// Returns the queue of the customer's open conversation, if there is one.
 fn queue_of_open(cell: &Cell, open: &Open) -> Option<QueueId> {
     let state = cell.state();
     let customer = state.customer(&open.account, &open.customer)?;
@@ -361,7 +387,7 @@ fn queue_of_open(cell: &Cell, open: &Open) -> Option<QueueId> {
     Some(conversation.queue.clone())
 }
 
-/// The conversation, if its queue wants messages to be kept.
+/// Returns the conversation if its queue allows spooling.
 fn wanted(cell: &Cell, id: ConversationId) -> Option<&Conversation> {
     let state = cell.state();
     let conversation = state.conversation(id)?;
@@ -369,7 +395,8 @@ fn wanted(cell: &Cell, id: ConversationId) -> Option<&Conversation> {
     (queue.when_isolated == WhenIsolated::Store).then_some(conversation)
 }
 
-/// The same customer begins anew: the floor plan's intake chooses the queue.
+/// Builds a request that opens a new conversation for the same customer. The intake rules choose
+/// its queue.
 fn opening(conversation: &Conversation) -> OpenRequest {
     let language = conversation.language.as_ref();
     let attributes = conversation.attributes.iter();
@@ -392,7 +419,8 @@ fn opening(conversation: &Conversation) -> OpenRequest {
     }
 }
 
-/// Whether a message got nowhere, or nobody knows: nothing is lost by keeping it.
+/// Returns true if the message did not reach a working leader or its outcome is unknown. Spooling
+/// it is safe in both cases.
 fn has_no_owner(refusal: &Refusal) -> bool {
     matches!(
         refusal.reason(),
@@ -405,7 +433,8 @@ fn has_no_owner(refusal: &Refusal) -> bool {
 
 fn stored_here(site: &str) -> Refusal {
     let message = format!(
-        "site {site} does not reach enough of the others: it has stored the message and sends it on as soon as it reaches them"
+        "site {site} cannot reach a quorum: the message was spooled and will be delivered when \
+         the site reconnects"
     );
     refuse::refusal(ErrorReason::StoredHere, message, RETRY_MS).with("site", site)
 }

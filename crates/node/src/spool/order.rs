@@ -1,7 +1,10 @@
-//! What a customer says next while something is kept of them here.
-//! Promise: nothing that comes through this node overtakes what it keeps of the same customer. Only what was refused with a
-//! plain no, which may never get through, or for a full queue, of which customers are to read, holds up nobody who writes.
-//! Not here: sending on by itself (`deliver`), keeping (`spool`).
+//! Keeps a customer's new messages behind their spooled ones.
+//!
+//! No message that passes through this node overtakes a spooled message from the same customer.
+//! There are two exceptions: a message with a non-retryable refusal, which may never be delivered,
+//! and a message refused by a full queue, which the customer needs to find out about.
+//!
+//! See `deliver` for background delivery and the parent module for spooling.
 
 use std::time::Duration;
 
@@ -13,15 +16,16 @@ use tokio::time::timeout;
 use super::{ASK_WAIT, Spool};
 use crate::doors::patience;
 
-/// A customer's stream waits no longer for what is kept of them: clients give it four seconds to begin.
+/// Maximum time that a new customer stream waits for spooled messages to be delivered. Clients
+/// allow four seconds for a stream to start.
 const STREAM_WAIT: Duration = Duration::from_millis(1_500);
 
-/// The account and the key of a customer.
+/// A customer's channel account and customer key.
 type Customer = (String, String);
 
 impl Spool {
-    /// Sends on what is kept of the customer who says something by this call; whether the call may follow. Half of its time is
-    /// left for that.
+    /// Delivers the spooled messages of the customer making this call, and returns true if the call
+    /// can proceed. Uses at most half of the call's timeout.
     pub(super) async fn may_follow(&self, call: &ForwardCall) -> bool {
         if self.waiting() == 0 {
             return true;
@@ -43,7 +47,8 @@ impl Spool {
         self.sends_before(&writer, within).await
     }
 
-    /// Sends on what is kept of the customer whose stream was opened and carries nothing yet.
+    /// Delivers the spooled messages of a conversation's customer before their newly opened stream
+    /// carries any traffic.
     pub(super) async fn catch_up(&self, conversation: &str) {
         if self.waiting() == 0 {
             return;
@@ -53,12 +58,13 @@ impl Spool {
         {
             tracing::debug!(
                 conversation,
-                "a stream begins before all kept messages are through"
+                "stream started before all spooled messages were delivered"
             );
         }
     }
 
-    /// Sends on what is kept of a customer; whether nothing is left that could still get through soon.
+    /// Delivers a customer's spooled messages, with `within` as the timeout. Returns true if none
+    /// remain, or if the rest are blocked by a refusal and will not be delivered soon.
     async fn sends_before(&self, (account, customer): &Customer, within: Duration) -> bool {
         let earlier = self.0.shelf.of((account, customer));
         if earlier.is_empty() {
@@ -68,7 +74,7 @@ impl Spool {
         matches!(refused, Ok(Some(_))) || !self.0.shelf.has_of(account, customer)
     }
 
-    /// The customer of a conversation, by the replica here or by what is kept.
+    /// Returns the customer of a conversation, from the local replica or from a spooled message.
     fn writer_in(&self, conversation: &str) -> Option<Customer> {
         let id = api::check::conversation(conversation).ok()?;
         let known = self.0.cells.seat(id.cell).and_then(|cell| {
@@ -81,7 +87,8 @@ impl Spool {
     }
 }
 
-/// The conversation in which a customer is going to write on a stream.
+/// Returns the ID of the conversation that a stream attaches to, unless the stream only observes
+/// it.
 pub(super) fn written_in(first: &ForwardUp) -> Option<String> {
     let Some(forward_up::Request::Attach(attach)) = &first.request else {
         return None;

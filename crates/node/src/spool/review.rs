@@ -1,6 +1,10 @@
-//! What an operator sees of kept messages, and what is let go of.
-//! Promise: no text leaves the node this way; what is let go was named by its id and its customer, and the log says who did.
-//! Not here: sending on (`deliver`), the files (`shelf`), asking other nodes (`hands`).
+//! Operator commands that list and drop spooled messages.
+//!
+//! These commands never return message text. A message is dropped only by its ID and customer, and
+//! the log records which operator dropped it.
+//!
+//! See `deliver` for delivery and `store` for the files. The node admin handlers route these
+//! commands to other nodes.
 
 use pb::api::v1::{
     DropStoredMessageRequest, DropStoredMessageResponse, ListStoredMessagesResponse, Refusal,
@@ -11,11 +15,12 @@ use pb::raft::v1::SpooledMessage;
 use super::{Spool, shelf};
 use crate::refuse;
 
-/// Messages that are listed at once; those that were refused come first.
+/// Maximum number of messages in one listing. Refused messages are listed first.
 const LISTED_MAX: usize = 1_000;
 
 impl Spool {
-    /// What waits on the node of this name.
+    /// Lists the messages in this node's spool. `node` is this node's name, which is echoed in the
+    /// response.
     pub(crate) fn stored(&self, node: &str) -> ListStoredMessagesResponse {
         let mut kept = self.0.shelf.all();
         let waiting = u32::try_from(kept.len()).unwrap_or(u32::MAX);
@@ -28,10 +33,10 @@ impl Spool {
         }
     }
 
-    /// Forgets a message that was not sent on.
+    /// Drops a spooled message without delivering it.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails if the message's file cannot be deleted.
     pub(crate) async fn let_go(
         &self,
         node: &str,
@@ -42,10 +47,10 @@ impl Spool {
         for number in &found {
             let forgotten = self.0.shelf.forget(*number).await;
             forgotten.map_err(|error| {
-                refuse::internal(format!("the disk does not let go of it: {error}"))
+                refuse::internal(format!("failed to delete the spooled message from disk: {error}"))
             })?;
             let (id, staff) = (&request.message_id, &request.staff);
-            tracing::warn!(at_node = node, id, staff, "a stored message is let go");
+            tracing::warn!(at_node = node, id, staff, "an operator dropped a spooled message");
         }
         Ok(DropStoredMessageResponse {
             node: node.to_owned(),

@@ -1,7 +1,8 @@
-//! The files of kept messages: one each, in a folder of the data directory.
-//! Promise: a message is there completely and durably, or not at all; the order of keeping survives a restart; a damaged file
-//! is named and never sent on.
-//! Not here: when a message is kept or sent on (`spool`).
+//! On-disk storage for spooled messages: one file per message, in a subdirectory of the data
+//! directory.
+//!
+//! Each write is atomic and durable, and the order of messages survives a restart. A corrupt file
+//! is logged and never delivered. The parent module decides when to spool and deliver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,67 +18,68 @@ use tokio::sync::watch;
 
 use crate::files;
 
-/// Messages that a node keeps: an hour of a site of 500 customers who write every three minutes.
+/// Maximum number of messages in a node's spool. This is one hour of traffic from 500 customers who
+/// each write every three minutes.
 pub(super) const MESSAGES_MAX: usize = 10_000;
-/// Bytes of them, which are held in memory as well.
+/// Maximum total size of the spooled messages, in bytes. They are also held in memory.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Messages of one customer: three hours of somebody who writes every three minutes. A program that asks again and again under new
-/// ids takes no more room from the others.
+/// Maximum number of spooled messages per customer, or three hours at one message every three
+/// minutes. It keeps a client that retries with new request IDs from filling the spool.
 const OF_CUSTOMER_MAX: usize = 64;
-/// The folder in the data directory.
+/// Name of the spool's subdirectory in the data directory.
 const FOLDER: &str = "spool";
-/// Ends the name of a message's file; what is being written has another one.
+/// File name suffix of a stored message. Temporary files have a different suffix.
 const ENDING: &str = ".message";
-/// Before the message stands its CRC32C, little-endian.
+/// Size of the little-endian CRC32C that precedes the message in each file.
 const SUM_BYTES: usize = 4;
 
-/// Why a message is not kept.
+/// Reason that a message could not be spooled.
 #[derive(Debug, thiserror::Error)]
 pub enum NotKept {
-    /// Another one has its id.
-    #[error("its id was used with another content")]
+    /// A spooled message with different content has the same request ID.
+    #[error("the request ID was already used for a different message")]
     IdReused,
-    /// There is no room.
-    #[error("{MESSAGES_MAX} messages or {BYTES_MAX} bytes are kept already")]
+    /// The spool has reached its message or byte limit.
+    #[error("the spool is full (limit: {MESSAGES_MAX} messages or {BYTES_MAX} bytes)")]
     Full,
-    /// The customer has no more room.
-    #[error("{OF_CUSTOMER_MAX} messages of the customer are kept already")]
+    /// The customer has reached the per-customer limit.
+    #[error("the customer already has {OF_CUSTOMER_MAX} spooled messages")]
     CustomerFull,
-    /// The disk failed.
-    #[error("the disk does not take it: {0}")]
+    /// Writing the message to disk failed.
+    #[error("failed to write the message to disk: {0}")]
     Disk(#[from] io::Error),
 }
 
-/// Kept messages, by the numbers of their files.
+/// In-memory index of the spooled messages, keyed by file number.
 #[derive(Default)]
 struct Kept {
     last: u64,
     bytes: usize,
     messages: BTreeMap<u64, Arc<SpooledMessage>>,
-    /// The same numbers behind account and customer: when a site is back all its customers write at once, and none of them has
-    /// everything read through that is kept of the others.
+    /// File numbers indexed by channel account and customer. All customers write together when a
+    /// site reconnects, so a lookup must not scan the whole spool.
     of_customers: BTreeSet<(String, String, u64)>,
-    /// The same behind the conversation.
+    /// File numbers indexed by conversation ID.
     of_conversations: BTreeSet<(String, u64)>,
-    /// With which reason some of them were refused last.
+    /// The most recent refusal reason of each refused message.
     refused: BTreeMap<u64, &'static str>,
 }
 
-/// The messages that one node keeps.
+/// Durable store for the messages in one node's spool.
 pub struct Shelf {
     env: Env,
     dir: PathBuf,
     kept: Mutex<Kept>,
-    /// Held while a file is written, so that the order of the numbers is that of the answers.
+    /// Held while a file is written, so that file numbers follow the order of acknowledgments.
     writing: tokio::sync::Mutex<()>,
     waiting: watch::Sender<usize>,
 }
 
 impl Shelf {
-    /// Reads what is kept in a data directory.
+    /// Opens the spool in `data_dir` and loads its messages.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on a disk error.
     pub async fn open(env: &Env, data_dir: &Path) -> io::Result<Self> {
         let dir = data_dir.join(FOLDER);
         env.disk.create_dir_all(&dir).await?;
@@ -96,7 +98,7 @@ impl Shelf {
                     let file = dir.join(&name).display().to_string();
                     tracing::error!(
                         file,
-                        "a kept message of a customer is damaged and will not be sent on"
+                        "a spooled customer message is corrupt and will not be delivered"
                     );
                 }
             }
@@ -110,12 +112,14 @@ impl Shelf {
         })
     }
 
-    /// Keeps a message durably. One that is kept already is kept once.
+    /// Stores a message durably. Storing the same message again has no effect.
     ///
     /// # Errors
-    /// When there is no room, its id was used for something else, or the disk fails.
+    /// Fails if the spool is full, the request ID was used for a different message, or the disk
+    /// fails.
     pub async fn keep(&self, message: SpooledMessage) -> Result<(), NotKept> {
-        // With each message another node of the site is given all that came before: what it has waits for no disk.
+        // A peer resends all of a customer's earlier messages with each new one, so a duplicate
+        // must not wait for the disk.
         if self.kept.lock().place_for(&message)?.is_none() {
             return Ok(());
         }
@@ -130,7 +134,7 @@ impl Shelf {
         Ok(())
     }
 
-    /// Forgets a message that was acknowledged.
+    /// Deletes a message that was delivered or dropped.
     pub(super) async fn forget(&self, number: u64) -> io::Result<()> {
         files::remove(&self.env, &self.dir, &name_of(number)).await?;
         self.kept.lock().take(number);
@@ -142,17 +146,17 @@ impl Shelf {
         self.waiting.send_replace(self.kept.lock().messages.len());
     }
 
-    /// How many messages wait.
+    /// Returns the number of spooled messages.
     pub(super) fn waiting(&self) -> usize {
         *self.waiting.borrow()
     }
 
-    /// Follows that number.
+    /// Subscribes to the number of spooled messages.
     pub(super) fn follow(&self) -> watch::Receiver<usize> {
         self.waiting.subscribe()
     }
 
-    /// Takes note of the reason with which a message was refused: it may never get through.
+    /// Records why a message was refused. Such a message may never be delivered.
     pub(super) fn note_refused(&self, number: u64, reason: &'static str) {
         let mut kept = self.kept.lock();
         if kept.messages.contains_key(&number) {
@@ -160,12 +164,13 @@ impl Shelf {
         }
     }
 
-    /// How many were refused.
+    /// Returns the number of refused messages.
     pub(super) fn refused(&self) -> usize {
         self.kept.lock().refused.len()
     }
 
-    /// Everything that is kept, in the order of keeping, with the reason of what was refused.
+    /// Returns all messages in the order they were spooled, each with its refusal reason if it has
+    /// one.
     pub(super) fn all(&self) -> Vec<(Arc<SpooledMessage>, Option<&'static str>)> {
         let kept = self.kept.lock();
         let messages = kept.messages.iter();
@@ -176,29 +181,29 @@ impl Shelf {
         all.collect()
     }
 
-    /// The numbers of a customer's messages with this id.
+    /// Returns the file numbers of a customer's messages that have request ID `id`.
     pub(super) fn of_id(&self, customer: (&str, &str), id: &str) -> Vec<u64> {
         let messages = self.of(customer);
         let found = messages.iter().filter(|(_, kept)| id_of(kept) == id);
         found.map(|(number, _)| *number).collect()
     }
 
-    /// Whether a message is still kept.
+    /// Returns true if the message with this file number is still in the spool.
     pub(super) fn has(&self, number: u64) -> bool {
         self.kept.lock().messages.contains_key(&number)
     }
 
-    /// Whether anything is kept of a customer.
+    /// Returns true if the customer has any spooled messages.
     pub(super) fn has_of(&self, account: &str, customer: &str) -> bool {
         !self.of((account, customer)).is_empty()
     }
 
-    /// What is kept of one customer, in the order of keeping.
+    /// Returns one customer's messages in the order they were spooled.
     pub(super) fn of(&self, customer: (&str, &str)) -> Vec<(u64, Arc<SpooledMessage>)> {
         self.kept.lock().of(customer)
     }
 
-    /// The account and the key of the customer of whom a message of this conversation is kept.
+    /// Returns the channel account and customer key of a conversation that has a spooled message.
     pub(super) fn writer_in(&self, conversation: &str) -> Option<(String, String)> {
         let kept = self.kept.lock();
         let mut from_there = kept.of_conversations.range((conversation.to_owned(), 0)..);
@@ -207,7 +212,7 @@ impl Shelf {
         Some((account.to_owned(), customer.to_owned()))
     }
 
-    /// What is kept of each customer, in the order of keeping.
+    /// Returns all messages grouped by customer, each group in the order it was spooled.
     pub fn by_customer(&self) -> Vec<Vec<(u64, Arc<SpooledMessage>)>> {
         let mut customers: BTreeMap<(String, String), Vec<_>> = BTreeMap::new();
         for (number, message) in &self.kept.lock().messages {
@@ -221,7 +226,7 @@ impl Shelf {
 }
 
 impl Kept {
-    /// What is kept of one customer, in the order of keeping.
+    /// Returns one customer's messages in the order they were spooled.
     fn of(&self, (account, customer): (&str, &str)) -> Vec<(u64, Arc<SpooledMessage>)> {
         let place = |number| (account.to_owned(), customer.to_owned(), number);
         let numbers = self.of_customers.range(place(0)..=place(u64::MAX));
@@ -231,12 +236,14 @@ impl Kept {
             .collect()
     }
 
-    /// The number of a new message; `None` for one that is here.
+    /// Checks the limits and returns the file number for a new message, or `None` if it is already
+    /// stored.
     fn place_for(&self, message: &SpooledMessage) -> Result<Option<u64>, NotKept> {
         let of_customer = self.of(customer_of(message));
         let mut known = of_customer.iter().map(|(_, known)| known);
         match known.find(|known| names(known) == names(message)) {
-            // A page that was loaded again may say the same as another device.
+            // Compare only the text, because a reloaded page may resend the message with a
+            // different device ID.
             Some(known) if text_of(known) == text_of(message) => return Ok(None),
             Some(_) => return Err(NotKept::IdReused),
             None => {}
@@ -271,7 +278,7 @@ impl Kept {
     }
 }
 
-/// The account and the key of the customer who wrote a message.
+/// Returns the channel account and customer key of a message's sender.
 pub(super) fn customer_of(kept: &SpooledMessage) -> (&str, &str) {
     match &kept.otherwise {
         Some(opening) => (&opening.account, &opening.customer),
@@ -279,7 +286,7 @@ pub(super) fn customer_of(kept: &SpooledMessage) -> (&str, &str) {
     }
 }
 
-/// The id of a message.
+/// Returns the request ID of a message.
 pub(super) fn id_of(kept: &SpooledMessage) -> &str {
     match (&kept.message, &kept.otherwise) {
         (Some(sent), _) => &sent.request_id,
@@ -288,20 +295,21 @@ pub(super) fn id_of(kept: &SpooledMessage) -> &str {
     }
 }
 
-/// The conversation of a message; nothing for one that opens a conversation.
+/// Returns the conversation ID of a message, or an empty string if the message opens a
+/// conversation.
 fn conversation_of(kept: &SpooledMessage) -> &str {
     let sent = kept.message.as_ref();
     sent.map_or("", |sent| sent.conversation_id.as_str())
 }
 
-/// Where a message stands among those of its customer and of its conversation.
+/// Returns a message's keys in the customer index and the conversation index.
 fn places(number: u64, kept: &SpooledMessage) -> ((String, String, u64), (String, u64)) {
     let (account, customer) = customer_of(kept);
     let of_customer = (account.to_owned(), customer.to_owned(), number);
     (of_customer, (conversation_of(kept).to_owned(), number))
 }
 
-/// What the customer wrote.
+/// Returns the text of a message.
 fn text_of(kept: &SpooledMessage) -> &str {
     match (&kept.message, &kept.otherwise) {
         (Some(sent), _) => &sent.text,
@@ -310,7 +318,7 @@ fn text_of(kept: &SpooledMessage) -> &str {
     }
 }
 
-/// The customer, the conversation and the id of a message.
+/// Returns the deduplication key of a message: its customer, conversation ID and request ID.
 fn names(kept: &SpooledMessage) -> ((&str, &str), &str, &str) {
     (customer_of(kept), conversation_of(kept), id_of(kept))
 }
@@ -319,8 +327,8 @@ fn name_of(number: u64) -> String {
     format!("{number:020}{ENDING}")
 }
 
-/// The number of a message's file. A file of another name is none, though it may look like one: it could not be forgotten, and
-/// none could follow the last number.
+/// Parses the number from a message's file name. Rejects non-canonical names, because such a file
+/// could never be deleted by number, and `u64::MAX`, because no number could follow it.
 fn number_of(name: &str) -> Option<u64> {
     let number = name.strip_suffix(ENDING)?.parse().ok()?;
     (number < u64::MAX && name_of(number) == name).then_some(number)
@@ -334,7 +342,7 @@ fn written(message: &SpooledMessage) -> Bytes {
     file.freeze()
 }
 
-/// Reads a file; `None` for a damaged one.
+/// Decodes the contents of a message file. Returns `None` if the file is corrupt.
 fn read(content: &[u8]) -> Option<SpooledMessage> {
     let (sum, body) = content.split_first_chunk::<SUM_BYTES>()?;
     if u32::from_le_bytes(*sum) != crc32c::crc32c(body) {
@@ -350,7 +358,7 @@ mod tests {
 
     use super::*;
 
-    /// A message of a customer who is named as their conversation is.
+    /// Builds a message whose customer key equals its conversation ID.
     fn message(conversation: &str, id: &str, text: &str) -> SpooledMessage {
         let message = SendRequest {
             conversation_id: conversation.to_owned(),
@@ -386,7 +394,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_kept_survives_a_restart_in_its_order_until_it_is_forgotten() {
+    async fn messages_survive_a_restart_in_order_until_removed() {
         let env = memory::env(1);
         let dir = Path::new("/data");
         let shelf = Shelf::open(&env, dir).await.unwrap();
@@ -394,7 +402,7 @@ mod tests {
             let kept = message(conversation, id, &format!("{conversation}{id}"));
             shelf.keep(kept).await.unwrap();
         }
-        assert_eq!(shelf.waiting(), 3, "a copy is kept once");
+        assert_eq!(shelf.waiting(), 3, "a duplicate should be stored once");
         let reused = shelf.keep(message("b", "1", "other words")).await;
         assert!(matches!(reused, Err(NotKept::IdReused)));
         let shelf = Shelf::open(&env, dir).await.unwrap();
@@ -406,7 +414,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_message_of_a_customer_stands_before_what_they_say_next_and_is_kept_once() {
+    async fn opening_message_precedes_later_messages_and_is_deduplicated() {
         let env = memory::env(4);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
         let first = |text| SpooledMessage {
@@ -423,7 +431,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_is_kept_once_though_a_page_that_was_loaded_again_says_it_as_another_device()
+    async fn message_resent_with_another_device_id_is_deduplicated()
     {
         let env = memory::env(8);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
@@ -447,18 +455,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn another_copy_of_what_is_kept_waits_for_no_message_that_is_being_written() {
+    async fn duplicate_does_not_wait_for_a_write_in_progress() {
         let env = memory::env(9);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
         shelf.keep(message("a", "1", "one")).await.unwrap();
         let _written = shelf.writing.lock().await;
         let again = shelf.keep(message("a", "1", "one"));
         let kept = tokio::time::timeout(tokio::time::Duration::from_secs(1), again).await;
-        kept.expect("it is there").unwrap();
+        kept.expect("storing a duplicate should not block").unwrap();
     }
 
     #[tokio::test]
-    async fn what_was_let_go_of_is_not_sent_on_by_whoever_has_listed_it_before() {
+    async fn message_removed_after_listing_is_reported_as_gone() {
         let env = memory::env(7);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
         for id in ["1", "2", "3"] {
@@ -471,7 +479,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_message_is_not_sent_on_and_its_file_stays() {
+    async fn corrupt_message_is_skipped_and_its_file_is_kept() {
         let env = memory::env(2);
         let dir = Path::new("/data");
         let shelf = Shelf::open(&env, dir).await.unwrap();
@@ -490,7 +498,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_no_shelf_has_named_is_none_of_its_messages() {
+    async fn files_with_non_canonical_names_are_ignored() {
         let env = memory::env(6);
         let dir = Path::new("/data");
         let folder = dir.join(FOLDER);
@@ -506,7 +514,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_shelf_takes_no_more() {
+    async fn full_spool_rejects_new_messages() {
         let env = memory::env(3);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
         let large = "x".repeat(64 * 1024);
@@ -520,7 +528,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_customer_who_writes_without_end_leaves_room_for_the_others() {
+    async fn per_customer_limit_leaves_space_for_other_customers() {
         let env = memory::env(5);
         let shelf = Shelf::open(&env, Path::new("/data")).await.unwrap();
         let says = |customer, number: usize| SpooledMessage {
@@ -534,7 +542,7 @@ mod tests {
         shelf
             .keep(says("ann", 0))
             .await
-            .expect("it is kept already");
+            .expect("a duplicate should be accepted at the limit");
         shelf.keep(says("ben", 0)).await.unwrap();
         assert_eq!(shelf.waiting(), OF_CUSTOMER_MAX + 1);
     }

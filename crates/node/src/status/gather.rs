@@ -1,6 +1,7 @@
-//! Gathering the accounts of all nodes.
-//! Promise: every member is asked at once and none is waited for longer than a second.
-//! Not here: what follows from the accounts (`sentences`).
+//! Collects the status of every node and merges the results into the cluster status.
+//!
+//! All members are queried concurrently, with a timeout of one second. The `diagnostics` module
+//! derives problems and advice from the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,20 +32,21 @@ use crate::control::CONTROL_NAME;
 use crate::doors::millis;
 use crate::refuse::field_invalid;
 
-/// No node is waited for longer.
+/// Timeout for one node's status response.
 const ASK_WAIT: Duration = Duration::from_secs(1);
-/// How often a node compares its clock with its peers'.
+/// Interval for measuring clock offsets and round-trip times to peers.
 const CLOCK_EVERY: Duration = Duration::from_secs(10);
-/// The first comparison comes soon after the start, and so do the next ones while a new peer seems too far.
+/// Delay before the first measurement, and the interval while a new peer's round-trip time appears
+/// too high.
 const CLOCK_FIRST: Duration = Duration::from_secs(1);
 
-/// Asks every member.
+/// Builds the cluster status by querying every member.
 pub(crate) struct Gatherer {
     pub(crate) account: Arc<Account>,
     pub(crate) floor: Arc<dyn Floor>,
 }
 
-/// An account with when it was given, measured here.
+/// A peer's status response, with the round-trip time and clock offset measured for it.
 struct Heard {
     account: NodeStatusResponse,
     round_trip: Duration,
@@ -116,7 +118,7 @@ impl Operator for Gatherer {
         let control = self.account.control.latest();
         let mut sites = control.living_sites().map(|(site, _)| site);
         let Some(site) = sites.find(|site| site.as_str() == request.site) else {
-            return Err(field_invalid("site", "names no site of this cluster"));
+            return Err(field_invalid("site", "does not name a site in this cluster"));
         };
         self.account.drills.end(site.clone(), &request.staff);
         Ok(EndDrillResponse {})
@@ -140,20 +142,21 @@ fn given_up(gone: &GivenUp) -> GivenUpCell {
 }
 
 impl Heard {
-    /// The node, and how long it took to hear of it.
+    /// Returns the peer and the round-trip time to it.
     fn distance(&self) -> Option<(Peer, Duration)> {
         let node = self.account.node.as_ref()?;
         let site = SiteId::new(&node.site).ok()?;
         Some(((site, node.node.clone()), self.round_trip))
     }
 
-    /// How far its site is from others, as it says.
+    /// Returns the peer's site and the round-trip times that it measured to other sites.
     fn away_ms(&self) -> Option<(SiteId, Away)> {
         let site = SiteId::new(&self.account.node.as_ref()?.site).ok()?;
         Some((site, away(&self.account.away).ok()?))
     }
 
-    /// The last entry of the control group that its replica has applied; one that is halted applies none.
+    /// Returns the last control group index that the peer has applied. It does not advance on a
+    /// halted replica.
     fn control_applied(&self) -> u64 {
         let mut groups = self.account.groups.iter();
         let control = groups.find(|group| group.group == CONTROL_NAME);
@@ -170,7 +173,7 @@ impl Heard {
 }
 
 impl Gatherer {
-    /// The accounts of this node and of every member that answers.
+    /// Returns the status of this node and of every member that responds.
     pub(crate) async fn accounts(&self) -> Vec<NodeStatusResponse> {
         let own = self.account.account();
         let heard = self.ask_all().await;
@@ -211,8 +214,10 @@ impl Gatherer {
         })
     }
 
-    /// Compares this node's clock with its peers' for as long as the node runs, and how far they are with the timing
-    /// profile; says so when one is off, and when it is right again.
+    /// Periodically measures clock offsets and round-trip times to peers, until `stop` is canceled.
+    ///
+    /// Raises a warning while the local clock is skewed or a round-trip time exceeds the timing
+    /// profile, and clears it when the problem ends.
     pub(crate) async fn watch_peers(self: Arc<Self>, notes: Notes, profile: Profile, stop: Stop) {
         let mut pause = CLOCK_FIRST;
         let mut judge = ClockJudge::default();
@@ -233,7 +238,7 @@ impl Gatherer {
                 tracing::warn!(
                     at_node = self.account.node,
                     problem,
-                    "the wall clock is off"
+                    "clock skew detected"
                 );
             }
             distances.hear(heard.values().filter_map(Heard::distance).collect());
@@ -246,7 +251,7 @@ impl Gatherer {
                 tracing::warn!(
                     at_node = self.account.node,
                     problem,
-                    "the timing profile does not fit the distances"
+                    "network latency exceeds the timing profile"
                 );
             }
             was_far = far.is_some();
@@ -266,8 +271,11 @@ impl Gatherer {
     }
 }
 
-/// How far our clock is ahead of the one in the middle of our peers', by how far they are ahead of ours, in
-/// order. Of two in the middle it is the nearer: one clock that is far off is its own node's problem.
+/// Returns how far the local clock is ahead of the peers' median, in milliseconds. `offsets_ms`
+/// holds how far each peer is ahead of the local clock, sorted.
+///
+/// With an even number of peers, uses the middle value that is closer to 0, so that one badly
+/// skewed peer does not implicate this node.
 fn ahead(offsets_ms: &[i64]) -> Option<i64> {
     let upper = *offsets_ms.get(offsets_ms.len() / 2)?;
     let lower = *offsets_ms.get((offsets_ms.len() - 1) / 2)?;
@@ -279,11 +287,11 @@ fn ahead(offsets_ms: &[i64]) -> Option<i64> {
     Some(nearer.saturating_neg())
 }
 
-/// What is known of this node's wall clock.
+/// The result of checking the local wall clock for skew.
 #[derive(Debug, PartialEq, Eq)]
 enum Judged {
     Right,
-    /// It was not before: worth a warning.
+    /// The clock has just become skewed, which should be logged.
     OffSinceNow(String),
     StillOff(String),
 }
@@ -297,14 +305,15 @@ impl Judged {
     }
 }
 
-/// Judges this node's wall clock by how far its peers' are ahead.
+/// Detects skew in the local wall clock from the peers' clock offsets.
 #[derive(Debug, Default)]
 struct ClockJudge {
     is_off: bool,
 }
 
 impl ClockJudge {
-    /// Off one peer it is that peer's own problem; off most of them it is ours.
+    /// Checks one round of offsets. The local clock counts as skewed only if it differs from a
+    /// majority of the peers.
     fn hear(&mut self, offsets_ms: &[i64]) -> Judged {
         let off = |ms: &&i64| ms.abs() > CLOCK_OFFSET_MS_MAX;
         let ours = offsets_ms.iter().filter(off).count() * 2 > offsets_ms.len();
@@ -313,7 +322,7 @@ impl ClockJudge {
             return Judged::Right;
         };
         let problem = format!(
-            "the wall clock is {} ms off its peers: check its time service",
+            "the wall clock differs from its peers by {} ms; check time synchronization (NTP) on this node",
             -ms
         );
         match was_off {
@@ -323,7 +332,8 @@ impl ClockJudge {
     }
 }
 
-/// Each group by its leader's account where that is known, else by the newest term.
+/// Merges the nodes' reports into one view per group. Prefers the highest term and, within a term,
+/// the leader's report.
 fn groups(own: &NodeStatusResponse, heard: &BTreeMap<u64, Heard>) -> Vec<GroupView> {
     let mut best: BTreeMap<String, (bool, GroupView)> = BTreeMap::new();
     let accounts = std::iter::once(own).chain(heard.values().map(|heard| &heard.account));
@@ -357,7 +367,8 @@ fn groups(own: &NodeStatusResponse, heard: &BTreeMap<u64, Heard>) -> Vec<GroupVi
     groups
 }
 
-/// Adds the cells of which no replica was heard: all their nodes are silent.
+/// Adds the running cells for which no replica reported, because all of their nodes are
+/// unreachable.
 fn with_unheard(mut groups: Vec<GroupView>, control: &ControlParts) -> Vec<GroupView> {
     let member = |id: NodeId| MemberView {
         node: control
@@ -383,7 +394,7 @@ fn with_unheard(mut groups: Vec<GroupView>, control: &ControlParts) -> Vec<Group
     groups
 }
 
-/// Takes over which replicas are halted: each node knows it of its own alone.
+/// Merges a node's halted replicas into the group views. Each node reports only its own.
 fn note_halts(groups: &mut [GroupView], account: &NodeStatusResponse) {
     for theirs in &account.groups {
         let known = groups.iter_mut().find(|known| known.group == theirs.group);
@@ -410,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_that_is_far_off_does_not_make_ours_wrong() {
+    fn one_skewed_peer_does_not_affect_the_local_offset() {
         assert_eq!(ahead(&[]), None);
         assert_eq!(ahead(&[700]), Some(-700));
         assert_eq!(ahead(&[3, 9_000]), Some(-3));
@@ -420,17 +431,17 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_more_than_half_a_second_off_most_peers_is_warned_of_once() {
+    fn skew_over_500_ms_from_most_peers_warns_once() {
         let mut judge = ClockJudge::default();
         assert_eq!(judge.hear(&[]), Judged::Right);
         assert_eq!(judge.hear(&[500, -500]), Judged::Right);
         let first = judge.hear(&[501, 620]);
         assert!(is_warned_of(&first), "{first:?}");
-        assert!(first.problem().unwrap().contains("-501 ms off its peers"));
+        assert!(first.problem().unwrap().contains("differs from its peers by -501 ms"));
         let later = judge.hear(&[540, 655]);
         assert!(!is_warned_of(&later), "{later:?}");
-        assert!(later.problem().is_some(), "status goes on to say it");
-        assert_eq!(judge.hear(&[3, 655]), Judged::Right, "one peer is off");
-        assert!(is_warned_of(&judge.hear(&[-900, -900])), "off anew");
+        assert!(later.problem().is_some(), "the status keeps reporting the skew");
+        assert_eq!(judge.hear(&[3, 655]), Judged::Right, "only one peer is skewed");
+        assert!(is_warned_of(&judge.hear(&[-900, -900])), "a new skew warns again");
     }
 }

@@ -1,6 +1,7 @@
-//! What a node says of its audit journal.
-//! Promise: read from memory; nothing is waited for.
-//! Not here: keeping it (`store`), when it is swept (`archive::upkeep`).
+//! Reports the status of this node's audit journal.
+//!
+//! The status is read from memory and never blocks. The `storage` crate writes the journal, and
+//! `archive::maintenance` schedules its sweeps.
 
 use domain::control::ControlParts;
 use domain::ids::CellId;
@@ -9,7 +10,7 @@ use store::{GroupId, Journal};
 
 use crate::control::{CONTROL_GROUP, CONTROL_NAME};
 
-/// The journal as it is now; its entries as of the last look.
+/// Returns the journal's current status. The entry ranges are as of the last scan.
 pub(super) fn view(journal: &Journal, control: &ControlParts) -> JournalView {
     let status = journal.status();
     let bounds = journal.options();
@@ -39,8 +40,8 @@ fn name_of(group: GroupId, control: &ControlParts) -> String {
     }
 }
 
-/// What is wrong with it, as a sentence for people.
+/// Returns a problem message if the journal has failed.
 pub(super) fn problem(journal: &Journal) -> Option<String> {
     let fault = journal.status().fault?;
-    Some(format!("the audit journal is not kept: {fault}"))
+    Some(format!("the audit journal is not being written: {fault}"))
 }

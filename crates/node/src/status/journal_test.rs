@@ -1,4 +1,4 @@
-//! Claims about the audit journal of a node that runs.
+//! Tests for the audit journal of a running node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::start::{Node, run};
 
 const DAY_MS: u64 = 86_400_000;
 const MIB: u64 = 1 << 20;
-/// A group that is none of the node's own: it fills the log which they share.
+/// An extra group, unknown to the node, that the tests use to fill the shared log.
 const FILLER: GroupId = GroupId(77);
 
 fn config(site: &str) -> Config {
@@ -33,7 +33,7 @@ fn config(site: &str) -> Config {
     config
 }
 
-/// Three sites; the first is the one that is looked at.
+/// Starts a three-site cluster. The tests inspect the first node.
 async fn formed(env: &Env) -> [Node; 3] {
     init(&config("sha"), env, InitOptions::default())
         .await
@@ -52,7 +52,7 @@ async fn formed(env: &Env) -> [Node; 3] {
     for node in &nodes {
         is_ready(node).await;
     }
-    // A node is ready with the first cell that serves; the others follow.
+    // A node is ready as soon as one cell is serving, so wait for the remaining cells too.
     let begun = |cell| first.wal().group(GroupId(cell)).last().is_some();
     let all_begun = async {
         while !(1..=3).all(begun) {
@@ -71,18 +71,19 @@ async fn is_ready(node: &Node) {
     drop(
         timeout(Duration::from_secs(60), wait)
             .await
-            .expect("it forms"),
+            .expect("the node becomes ready"),
     );
 }
 
-/// The first node again.
+/// Restarts the first node and waits until it is ready.
 async fn started(env: &Env) -> Node {
     let node = run(config("sha"), env.clone()).await.unwrap();
     is_ready(&node).await;
     node
 }
 
-/// Appends to the filler's log; one batch each, so that no segment gets longer than it should be.
+/// Appends one record to the filler group's log. Each record is its own batch, so that no segment
+/// exceeds its size limit.
 async fn append(log: &GroupLog, bytes: usize) {
     let record = Record {
         term: 1,
@@ -97,7 +98,8 @@ async fn append(log: &GroupLog, bytes: usize) {
     answer.await.unwrap().unwrap();
 }
 
-/// Fills some 24 segments and lets go of them, until the node's own groups have moved on too.
+/// Fills about 24 log segments and purges them, then waits until the node's own groups have
+/// released them too.
 async fn fill(node: &Node) {
     let log = node.wal().group(FILLER);
     for _ in 0..24 {
@@ -106,15 +108,15 @@ async fn fill(node: &Node) {
     let moved_on = async {
         while node.wal().segments() > 3 {
             sleep(Duration::from_secs(1)).await;
-            // Each purge lets segments go that no group needs any more.
+            // Each purge releases the segments that no group needs.
             append(&log, 1).await;
             log.purge(log.last().unwrap(), None).await.unwrap();
         }
     };
     timeout(Duration::from_secs(300), moved_on)
         .await
-        .expect("the laggards purge their logs");
-    // One sweep of the keeper.
+        .expect("the lagging groups purge their logs");
+    // Wait for one maintenance sweep.
     sleep(Duration::from_secs(11)).await;
 }
 
@@ -129,13 +131,13 @@ async fn shown(env: &Env, node: &Node) -> JournalView {
         .unwrap();
     let nodes = answer.into_inner().nodes;
     let view = nodes.into_iter().find(|view| view.node == "sha-n1");
-    let view = view.expect("it is of the cluster");
+    let view = view.expect("the node is listed in the status");
     assert_eq!(view.problems, [] as [String; 0]);
-    view.journal.expect("it answers")
+    view.journal.expect("the node reports its journal")
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_shows_the_journal_and_its_bounds_hold_while_the_node_runs_and_over_a_start() {
+async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let env = Env {
         disk: Arc::new(disk.clone()),
@@ -152,7 +154,7 @@ async fn the_status_shows_the_journal_and_its_bounds_hold_while_the_node_runs_an
     let names: Vec<&str> = view.ranges.iter().map(|range| &*range.group).collect();
     assert_eq!(names, ["control", "sha-c1", "fra-c1", "iad-c1", "cell 77"]);
     assert!(view.ranges.iter().all(|range| range.first <= range.last));
-    // Room runs short: the journal leaves 64 segments, not one byte less.
+    // When disk space runs low, the journal shrinks to leave at least 64 segments free.
     let used: u64 = disk
         .paths()
         .iter()
@@ -167,7 +169,7 @@ async fn the_status_shows_the_journal_and_its_bounds_hold_while_the_node_runs_an
     );
     assert!(env.disk.free_space("/sha".as_ref()).await.unwrap() >= 64 * MIB);
     disk.faults(|faults| faults.capacity_bytes = None);
-    // A node that starts knows it, and an old one is dropped by the clock alone.
+    // The journal survives a restart, and old segments expire based on the clock alone.
     node.kill().await;
     let node = started(&env).await;
     assert_eq!(shown(&env, &node).await.segments, short.segments);
@@ -180,7 +182,7 @@ async fn the_status_shows_the_journal_and_its_bounds_hold_while_the_node_runs_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_happens_to_the_journal_a_node_starts() {
+async fn node_starts_with_a_corrupt_or_missing_journal() {
     let env = memory::env(2);
     let [node, fra, iad] = formed(&env).await;
     fill(&node).await;

@@ -1,12 +1,14 @@
-//! Nodes that are to go for good and cannot yet, as sentences.
-//! Promise: pure; whoever is waited for is named.
-//! Not here: who takes votes over (`domain::control::placement`), moving them (`members`).
+//! Reports nodes whose decommissioning is blocked.
+//!
+//! This is a pure function of the control state and reachability, and each message names the node
+//! that is blocking. The `topology` crate chooses successors, and the `members` module moves the
+//! votes.
 
 use domain::control::ControlParts;
 use domain::control::placement::{cells_of_node, wanted_voters};
 use domain::ids::NodeId;
 
-/// Nodes whose votes are to be taken over by somebody who is not there.
+/// Returns a message for each decommissioning node whose successor is unreachable.
 pub(super) fn problems(control: &ControlParts, is_there: impl Fn(NodeId) -> bool) -> Vec<String> {
     let leaving = control.living_nodes().filter(|(_, node)| !node.stays());
     let waiting = leaving.filter_map(|(id, node)| {
@@ -19,8 +21,8 @@ pub(super) fn problems(control: &ControlParts, is_there: impl Fn(NodeId) -> bool
         let silent = &control.nodes.get(&silent)?.name;
         let (name, site) = (&node.name, &node.site);
         Some(format!(
-            "node {name} is to go and waits for node {silent}, which is to have its votes and does not answer: start that \
-             one, or have another node join at site {site}"
+            "decommissioning of node {name} is blocked: its successor, node {silent}, is \
+             unreachable; start that node, or join another node at site {site}"
         ))
     });
     waiting.collect()
@@ -36,7 +38,7 @@ mod tests {
     use crate::control::step_test::Cluster;
 
     #[test]
-    fn a_node_that_goes_says_whom_it_waits_for() {
+    fn blocked_decommission_names_the_unreachable_successor() {
         let cluster = Cluster::of_three_sites().with_main_cell();
         let mut cluster = cluster.joined("fra", "fra-n2");
         cluster.apply(ControlCommand::RetireNode(RetireNode {
@@ -50,8 +52,8 @@ mod tests {
         assert_eq!(
             problems(parts, |node| node != NodeId(4)),
             [
-                "node fra-n1 is to go and waits for node fra-n2, which is to have its votes and does not answer: start that \
-                 one, or have another node join at site fra"
+                "decommissioning of node fra-n1 is blocked: its successor, node fra-n2, is \
+                 unreachable; start that node, or join another node at site fra"
             ]
         );
     }

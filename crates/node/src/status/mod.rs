@@ -1,6 +1,8 @@
-//! The cluster's status: a node's own account, and all accounts gathered into one screen.
-//! Promise: a node that does not answer within a second is reported, never waited for.
-//! Not here: what survives what (`survive`), printing (`cli`).
+//! Node and cluster status: each node reports on itself, and any node can merge all reports into
+//! the cluster status.
+//!
+//! A node that does not respond within a second is reported as unreachable. The `fault_tolerance`
+//! module computes how many failures each group can survive, and the CLI formats the output.
 
 mod distance;
 mod gather;
@@ -55,34 +57,36 @@ use crate::verify::ask::OwnProofs;
 pub use distance::timing_profiles;
 pub(crate) use gather::Gatherer;
 
-/// Entries that were passed over, in an account.
+/// Maximum number of skipped entries listed in a group's status.
 const PASSED_OVER_MAX: usize = 16;
 
-/// A member that answered its leader within this time is reachable, in milliseconds.
+/// A member counts as reachable if it acknowledged its leader within this many milliseconds.
 pub(crate) const REACHABLE_MS: u64 = 2_000;
 
-/// A node's own account.
+/// Requests that peers send to a specific node about its own state and replicas.
 #[async_trait::async_trait]
 pub(crate) trait OwnAccount: Send + Sync + 'static {
-    /// What the node says of itself.
+    /// Returns this node's status.
     fn account(&self) -> NodeStatusResponse;
-    /// The counters of its own replica of a cell, if it has one.
+    /// Returns the real-time statistics of a cell's local replica, if there is one.
     fn floor(&self, cell: u32, detail: FloorDetail) -> Option<FloorView>;
-    /// The archive of its own replica of a cell, if it has one.
+    /// Returns the archive of a cell's local replica, if there is one.
     fn archive(&self, cell: u32) -> Option<CellArchive>;
-    /// What its own replica of a cell has at a log index, if it has one.
+    /// Returns the state hashes of a cell's local replica at a log index, if there is a replica.
     fn cell_mark(&self, cell: u32, index: u64) -> Option<CellMarkResponse>;
-    /// Begins the proof of its own replica of a cell, or says how far it is, if it has one.
+    /// Starts verifying a cell's local replica, or reports the progress of that verification.
+    /// Returns `None` if there is no replica.
     fn prove(&self, cell: u32, ask: ProveRequest) -> Option<ReplicaProof>;
-    /// Writes in a cell's log, which its own replica leads, that an entry is passed over.
+    /// Appends a skip marker to a cell's log. The local replica must be the leader.
     async fn skip(&self, cell: u32, word: SkipWordRequest) -> Result<SkipWordResponse, Refusal>;
-    /// Keeps a customer's message for another node of the site, which reaches no majority either.
+    /// Stores a copy of a spooled customer message for another node at the same isolated site.
     async fn keep_copy(&self, kept: SpooledMessage) -> CallAnswer;
-    /// Tells a site whose drill has run for so long how the others are; `None` while this node can confirm nothing.
+    /// Responds to a poll from a site whose drill has been running for `ran`. Returns `None` if
+    /// this node's log is unhealthy, because the node then cannot count toward a quorum.
     fn watch_drill(&self, site: &str, ran: Duration) -> Option<WatchDrillResponse>;
 }
 
-/// What a node knows of itself.
+/// Builds this node's own status from its components.
 pub(crate) struct Account {
     pub(crate) env: Env,
     pub(crate) node: u64,
@@ -93,32 +97,33 @@ pub(crate) struct Account {
     pub(crate) cells: Cells,
     pub(crate) streams: Streams,
     pub(crate) wal: Wal,
-    /// Warnings of the clock's watch.
+    /// The latest clock and latency measurements, and the warnings derived from them.
     pub(crate) notes: Notes,
-    /// Is told how the clocks compare.
+    /// The calendar clock, which is updated with the measured clock offsets.
     pub(crate) calendar: Calendar,
-    /// Customers' messages that wait for the others.
+    /// Customer messages that are waiting for the site to reconnect.
     pub(crate) spool: Spool,
-    /// Drills of this site, and who has ended those of others.
+    /// The last drill of this site, and the requests to end drills of other sites.
     pub(crate) drills: Drills,
-    /// Proofs of its own replicas.
+    /// The verifications of this node's replicas.
     pub(crate) proofs: OwnProofs,
 }
 
-/// Sentences that a node keeps about itself. Cheap to clone.
+/// Shared access to the latest peer measurements and the warnings derived from them. Cheap to
+/// clone.
 #[derive(Clone, Default)]
 pub(crate) struct Notes(Arc<Mutex<Noted>>);
 
-/// What a node's look at its peers has shown.
+/// The result of one round of peer measurements.
 #[derive(Default)]
 struct Noted {
     sentences: Vec<String>,
     clock_ahead_ms: Option<i64>,
-    /// Round trips from this node to other sites.
+    /// The round-trip times from this node to other sites.
     away_ms: Away,
-    /// The same of other sites, as one node of each has measured.
+    /// The round-trip times from each other site, as measured by one of its nodes.
     away_from: BTreeMap<SiteId, Away>,
-    /// The last entry of the control group that any of them has applied.
+    /// The highest control group index that any peer has applied.
     control_applied: u64,
 }
 
@@ -131,7 +136,8 @@ impl Notes {
         *self.0.lock() = noted;
     }
 
-    /// How far sites are from others, as their nodes and this one, at the site `own`, have measured.
+    /// Returns the round-trip times between sites. This node's measurements are used for its own
+    /// site, `own`.
     pub(crate) fn distances(&self, own: &SiteId) -> BTreeMap<SiteId, Away> {
         let noted = self.0.lock();
         let mut all = noted.away_from.clone();
@@ -139,7 +145,8 @@ impl Notes {
         all
     }
 
-    /// How far this node's wall clock is ahead of its peers', milliseconds; `None` while none answers.
+    /// Returns how far this node's wall clock is ahead of its peers, in milliseconds, or `None` if
+    /// no peer responded.
     pub(crate) fn clock_ahead_ms(&self) -> Option<i64> {
         self.0.lock().clock_ahead_ms
     }
@@ -170,7 +177,7 @@ impl OwnAccount for Account {
             resident_mib: resident_mib(&*self.env.usage),
             problems: self.problems(),
             archive: self.cells.archive_view(),
-            journal: self.wal.journal().map(|kept| journal::view(kept, &control)),
+            journal: self.wal.journal().map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),
             ..base
         };
@@ -231,7 +238,7 @@ impl OwnAccount for Account {
 }
 
 impl Account {
-    /// Groups whose replica here waits for its disk.
+    /// Returns the names of the groups whose local replica is stalled on disk I/O.
     fn stalled(&self) -> Vec<String> {
         let control = self.group.waits_for_disk().then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();
@@ -244,23 +251,23 @@ impl Account {
         let mut problems = self.notes.all();
         match &*self.wal.health().borrow() {
             Health::Good => {}
-            Health::NoSpace { reason } => problems.push(format!("the disk is full: {reason}")),
+            Health::NoSpace { reason } => problems.push(format!("the disk is full ({reason}); free up space or enlarge the disk")),
             Health::Failed { reason } => {
-                problems.push(format!("the log has failed for good: {reason}"))
+                problems.push(format!("the write-ahead log has failed, so this node cannot acknowledge writes: {reason}"))
             }
         }
         problems.extend(self.wal.journal().and_then(journal::problem));
         problems.extend(match self.spool.waiting() {
             0 => None,
-            1 => Some("1 customer's message is stored here and has not got through yet".to_owned()),
+            1 => Some("1 customer message is spooled on this node, awaiting delivery".to_owned()),
             count => Some(format!(
-                "{count} customers' messages are stored here and have not got through yet"
+                "{count} customer messages are spooled on this node, awaiting delivery"
             )),
         });
         problems.extend(match self.spool.refused() {
             0 => None,
             count => Some(format!(
-                "{count} of the stored messages may never get through: antiphon node stored says why"
+                "{count} of the spooled messages may be undeliverable; run `antiphon spool list` for details"
             )),
         });
         let halted = |name: &str, halted: watch::Receiver<Option<Arc<Halt>>>| {
@@ -277,7 +284,8 @@ impl Account {
         let unread = |name: &str, reason: Option<Arc<str>>| {
             let reason = reason?;
             Some(format!(
-                "the disk does not give the replica of {name} what it reads; if that lasts, replace this node: {reason}"
+                "the replica of {name} cannot read from disk ({reason}); replace this node if \
+                 the error persists"
             ))
         };
         problems.extend(unread(CONTROL_NAME, self.group.unread()));
@@ -298,7 +306,7 @@ impl Account {
     }
 }
 
-/// Notes in the account of node `us` that its replica applies nothing any more.
+/// Marks the member named `local_node` as halted in a group view, if its replica has halted.
 pub(crate) fn note_halt(
     view: &mut GroupView,
     us: &str,
@@ -314,7 +322,7 @@ pub(crate) fn note_halt(
     }
 }
 
-/// Notes in an account which entries the replica knows to be passed over.
+/// Adds the entries that the replica knows were skipped to a group view.
 pub(crate) fn note_passed_over<M: Machine>(view: &mut GroupView, group: &GroupHandle<M>) {
     let passed = group.passed(PASSED_OVER_MAX).into_iter();
     view.passed_over = passed
@@ -322,7 +330,8 @@ pub(crate) fn note_passed_over<M: Machine>(view: &mut GroupView, group: &GroupHa
         .collect();
 }
 
-/// A group as one of its replicas sees it. `trails` is known to the leader alone.
+/// Builds the view of a Raft group from one replica's status. Only the leader knows each member's
+/// lag (`trails`).
 pub(crate) fn group_view(
     name: &str,
     status: &GroupStatus,
@@ -375,11 +384,11 @@ pub(crate) fn group_view(
     }
 }
 
-/// Resident memory in MiB; 0 where the system does not say.
+/// Returns the process's resident memory in MiB, or 0 if the operating system does not report it.
 fn resident_mib(usage: &dyn Usage) -> u32 {
     let bytes = usage.resident_bytes().unwrap_or(0);
     u32::try_from(bytes / (1024 * 1024)).unwrap_or(u32::MAX)
 }
 
-/// The group number of the control group is no cell's.
+/// Cell IDs start at 1, so the control group's ID cannot collide with one.
 const _: () = assert!(CONTROL_GROUP == 0);

@@ -1,18 +1,21 @@
-//! What residency keeps from being placed, as sentences.
-//! Promise: pure; whatever is refused a place for its sake is named with the sites that would do.
-//! Not here: where members may be (`domain::control::residency`).
+//! Reports placement problems caused by data residency rules.
+//!
+//! This is a pure function of the control state, and each message lists the sites that the rule
+//! allows. The `topology` crate enforces the rules.
 
 use std::collections::BTreeMap;
 
 use domain::control::ControlParts;
 use domain::control::placement::wanted_members;
 
-/// Accounts whose customers can begin nowhere, and votes that nobody may take over.
+/// Returns a message for each account that has no compliant cell, and for each voter that residency
+/// rules prevent from moving.
 pub(super) fn problems(control: &ControlParts) -> Vec<String> {
     let homeless = control.without_home().map(|(account, residency)| {
         format!(
-            "customers of account {account} can begin no conversation: what they write may be kept at {residency} alone, and \
-             no cell that takes them votes within these; nodes at three of them give it one"
+            "customers of account {account} cannot start conversations: data residency limits \
+             their data to {residency}, but their cell has voters outside those sites; run nodes \
+             at three of the allowed sites"
         )
     });
     let running = control.cells.iter().filter(|(_, cell)| cell.running);
@@ -30,8 +33,9 @@ pub(super) fn problems(control: &ControlParts) -> Vec<String> {
         let kept = lost.into_iter().filter(move |site| wanted.contains_key(*site));
         kept.map(move |site| {
             format!(
-                "cell {} keeps its vote at {site}, which is not to vote: what customers write there may be kept at {residency} \
-                 alone, and no other of these sites can take the vote",
+                "cell {} cannot move its voter away from site {site}, which is down or drained: \
+                 data residency limits the cell to {residency}, and no other allowed site can \
+                 take over",
                 cell.name
             )
         })
@@ -55,7 +59,8 @@ mod tests {
         SiteId::new(name).unwrap()
     }
 
-    /// One cell for all, which votes at these sites, the last of which is lost; customers of `web-de` are bound.
+    /// Builds a single-cell cluster with voters at the given sites, the last of which is lost. The
+    /// account `web-de` has a residency rule.
     fn voting(names: [&str; 3]) -> ControlParts {
         let mut plan = wire::floor::parse(wire::floor::SAMPLE).unwrap();
         let account = AccountId::new("web-de").unwrap();
@@ -99,19 +104,21 @@ mod tests {
     }
 
     #[test]
-    fn customers_without_a_cell_and_votes_that_nobody_may_take_over_are_told() {
+    fn accounts_without_a_compliant_cell_and_unmovable_voters_are_reported() {
         assert_eq!(
             problems(&voting(["fra", "iad", "sha"])),
             [
-                "customers of account web-de can begin no conversation: what they write may be kept at dub, fra, muc alone, and \
-                 no cell that takes them votes within these; nodes at three of them give it one"
+                "customers of account web-de cannot start conversations: data residency limits \
+                 their data to dub, fra, muc, but their cell has voters outside those sites; run \
+                 nodes at three of the allowed sites"
             ]
         );
         assert_eq!(
             problems(&voting(["fra", "dub", "muc"])),
             [
-                "cell main keeps its vote at muc, which is not to vote: what customers write there may be kept at dub, fra, muc \
-                 alone, and no other of these sites can take the vote"
+                "cell main cannot move its voter away from site muc, which is down or drained: \
+                 data residency limits the cell to dub, fra, muc, and no other allowed site can \
+                 take over"
             ]
         );
     }

@@ -1,6 +1,7 @@
-//! What is wrong with a cluster, as sentences, and what to type next.
-//! Promise: pure; each sentence names what it is about.
-//! Not here: gathering (`gather`).
+//! Derives a cluster's health, its problems and suggested commands from the collected status.
+//!
+//! These are pure functions, and every message names the node, site or group that it concerns. The
+//! `aggregator` module collects the input.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +13,18 @@ use pb::api::v1::{
 use super::survive::{Survives, Voter, survives};
 use crate::control::CONTROL_NAME;
 
-/// A wall clock further off than this is a problem, in milliseconds.
+/// Maximum wall clock offset, in milliseconds, before clock skew is reported.
 pub(crate) const CLOCK_OFFSET_MS_MAX: i64 = 500;
-/// Fewer sites cannot lose one.
+/// Minimum number of sites needed to survive the loss of one.
 const SITES_MIN: usize = 3;
-/// Lost conversations that are named.
+/// Maximum number of lost conversations listed by ID.
 const LOST_NAMED_MAX: usize = 16;
-/// So much of what refuses new conversations is a problem, in per cent: half of it may rest before it is
-/// archived.
+/// The archive backlog that is reported as a problem, as a percentage of the limit at which new
+/// conversations are refused. A backlog of up to half the limit is normal.
 const ENDED_PERCENT: u64 = 80;
 
-/// Fills in what follows from nodes and groups: losses survived, problems, health, next commands.
+/// Completes a status with each group's fault tolerance, the list of problems, the overall health
+/// and suggested commands.
 pub(super) fn conclude(status: &mut GetStatusResponse) {
     let survived: Vec<Survives> = status
         .groups
@@ -42,8 +44,9 @@ pub(super) fn conclude(status: &mut GetStatusResponse) {
     let awaited = awaited(&status.nodes);
     problems.extend(awaited.iter().map(|node| {
         format!(
-            "some ended conversations can be read at no node that answers, and {node} may have them: until it is back or \
-             taken out, no other node gets a vote in its place"
+            "some archived conversations are not readable on any reachable node, and unreachable \
+             node {node} may hold them; its votes will not be reassigned until it returns or is \
+             removed"
         )
     }));
     let formed = status.groups.len() > 1;
@@ -52,7 +55,7 @@ pub(super) fn conclude(status: &mut GetStatusResponse) {
         problems.extend(archives_behind(group));
     }
     if status.plan_version == 0 {
-        problems.push("no floor plan is in force".to_owned());
+        problems.push("no routing configuration has been applied".to_owned());
     }
     let down = !formed
         || survived.iter().any(|group| !group.serves)
@@ -66,14 +69,16 @@ pub(super) fn conclude(status: &mut GetStatusResponse) {
     status.next = next(status, formed);
     let take_out = awaited.iter().map(|node| {
         format!(
-            "antiphon node remove {node}    only if it never comes back: what it alone has is lost, and told by name"
+            "antiphon node remove {node}    only if the node will never return: conversations \
+             that only it holds are lost, and their IDs are reported"
         )
     });
     status.next.extend(take_out);
     let groups = status.groups.iter().zip(&survived);
     let (serving, lost): (Vec<_>, Vec<_>) = groups.partition(|(_, survived)| survived.serves);
     let control = serving.iter().any(|(group, _)| group.group == CONTROL_NAME);
-    // The control group decides it, and another cell has to take what the lost one had.
+    // Abandoning a cell requires a working control group and another cell to take over its
+    // customers and agents.
     if control && serving.len() > 1 {
         let lost = lost.into_iter().map(|(group, _)| give_up(&group.group));
         status.next.extend(lost.collect::<Vec<_>>());
@@ -82,7 +87,8 @@ pub(super) fn conclude(status: &mut GetStatusResponse) {
     status.health = health.into();
 }
 
-/// What a group survives; while its voters change, no more than both the old and the new ones.
+/// Returns a group's fault tolerance. During joint consensus, this is the lower of the values for
+/// the old and new voter sets.
 fn survived(group: &GroupView, nodes: &[NodeView]) -> Survives {
     let sets = group.changing.iter().map(|set| {
         let votes = |member: &MemberView| set.nodes.contains(&member.node);
@@ -114,7 +120,7 @@ fn voters(
 fn node_problems(node: &NodeView) -> Vec<String> {
     if !node.reachable {
         return vec![format!(
-            "node {} of site {} does not answer",
+            "node {} at site {} is unreachable",
             node.node, node.site
         )];
     }
@@ -125,7 +131,7 @@ fn node_problems(node: &NodeView) -> Vec<String> {
         .collect();
     problems.extend(node.drained.as_ref().map(|drained| {
         let (staff, reason) = (&drained.staff, &drained.reason);
-        format!("node {} is kept empty by {staff}: {reason}", node.node)
+        format!("node {} was drained by {staff}: {reason}", node.node)
     }));
     problems.extend(
         node.archive
@@ -135,28 +141,33 @@ fn node_problems(node: &NodeView) -> Vec<String> {
     if node.clock_offset_ms.abs() > CLOCK_OFFSET_MS_MAX {
         let offset = node.clock_offset_ms;
         problems.push(format!(
-            "the wall clock of node {} is {offset} ms off that of the answering node",
+            "the wall clock of node {} differs from the reporting node's by {offset} ms; check \
+             time synchronization (NTP)",
             node.node
         ));
     }
     problems
 }
 
-/// What is wrong with a whole site: that a node of it is silent is said of the node. One that was down and answers is
-/// well again, though it is declared so later.
+/// Returns the problem that affects a whole site, if any. Unreachable nodes are reported
+/// individually.
+///
+/// A site that is recorded as down but responds has recovered and is not reported, even though its
+/// recorded state changes later.
 fn site_state(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
     let site = &view.site;
     match view.state() {
         SiteState::Isolated => Some(format!(
-            "site {site}, which answers this, reaches no majority: it assigns nothing and says what it cannot keep"
+            "site {site}, which produced this status, is isolated: it cannot reach a quorum, so \
+             it assigns no conversations and refuses messages that it cannot spool"
         )),
         SiteState::Down if !answers(view, nodes) => Some(format!(
-            "site {site} is down: no other site reaches it; its customers are served by the others"
+            "site {site} is down: no other site can reach it; the remaining sites are serving its customers"
         )),
         SiteState::Draining => {
             let drained = view.drained.clone().unwrap_or_default();
             Some(format!(
-                "site {site} is kept empty by {}: {}",
+                "site {site} was drained by {}: {}",
                 drained.staff, drained.reason
             ))
         }
@@ -164,7 +175,7 @@ fn site_state(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
     }
 }
 
-/// Whether a site has a node that answers.
+/// Returns true if at least one of the site's nodes is reachable.
 fn answers(view: &SiteView, nodes: &[NodeView]) -> bool {
     let mut nodes = nodes.iter();
     nodes.any(|node| node.site == view.site && node.reachable)
@@ -180,10 +191,11 @@ fn site_problem(nodes: &[NodeView]) -> Option<String> {
     let names = sites.join(", ");
     Some(match sites.len() {
         2 => format!(
-            "there are two sites ({names}): the cluster cannot survive the loss of either; add a third"
+            "the cluster has only two sites ({names}) and cannot survive the loss of either; add a third site"
         ),
         count => format!(
-            "there is {count} site ({names}) of at least three: add nodes at two further sites"
+            "the cluster has only {count} site ({names}) and needs at least three; add nodes at \
+             two more sites"
         ),
     })
 }
@@ -192,26 +204,27 @@ fn group_problem(group: &GroupView, survived: Survives, formed: bool) -> Option<
     let name = &group.group;
     if let Some((index, stopped)) = stops_all(group) {
         return Some(format!(
-            "group {name} serves nothing: {stopped} of its replicas stopped at entry {index}"
+            "group {name} is unavailable: {stopped} of its replicas halted at log entry {index}"
         ));
     }
     if !survived.serves {
         return Some(format!(
-            "group {name} has lost its majority: nothing can be acknowledged"
+            "group {name} has lost its quorum and cannot commit writes"
         ));
     }
     if group.leader.is_empty() {
-        return Some(format!("group {name} has no leader at present"));
+        return Some(format!("group {name} currently has no leader"));
     }
     if formed && survived.sites == 0 {
         return Some(format!(
-            "group {name} would not survive the loss of one more site"
+            "group {name} would lose its quorum if one more site failed"
         ));
     }
     None
 }
 
-/// What no archive can read any more: every node says the same as soon as it has asked the others, so it is told once.
+/// Returns one message for the archived conversations that no node can read. Every node reports the
+/// same set once it has checked with its peers, so the reports are merged.
 fn lost(nodes: &[NodeView]) -> Option<String> {
     let archives = nodes.iter().filter_map(|node| node.archive.as_ref());
     let count = archives.clone().map(|archive| archive.lost_count).max()?;
@@ -229,16 +242,17 @@ fn lost(nodes: &[NodeView]) -> Option<String> {
     };
     let subject = match count {
         0 => return None,
-        1 => "1 ended conversation is".to_owned(),
-        count => format!("{count} ended conversations are"),
+        1 => "1 archived conversation is".to_owned(),
+        count => format!("{count} archived conversations are"),
     };
     Some(format!(
-        "{subject} lost, damaged in the archive of every node{which}; a node that is started on an older copy of its \
-         archive gives them back"
+        "{subject} lost (corrupt in every node's archive){which}; to restore the data, start a \
+         node with an older copy of its archive"
     ))
 }
 
-/// Silent nodes that may have what can be read nowhere else.
+/// Returns the unreachable nodes that may hold the only readable copy of some archived
+/// conversations.
 fn awaited(nodes: &[NodeView]) -> BTreeSet<String> {
     let is_silent = |name: &&String| {
         let mut known = nodes.iter();
@@ -249,26 +263,28 @@ fn awaited(nodes: &[NodeView]) -> BTreeSet<String> {
     awaited.filter(is_silent).cloned().collect()
 }
 
-/// The newest day alone takes more of an archive than it may have.
+/// Returns a message if the newest day of data alone exceeds a node's archive size limit.
 fn over_cap(node: &str, archive: &ArchiveView) -> Option<String> {
     let tenths = (archive.over_bytes.saturating_mul(10) >> 30).max(1);
     let (gib, tenth, cap) = (tenths / 10, tenths % 10, archive.keeps_gib);
     (archive.over_bytes > 0).then(|| {
         format!(
-            "the archive of node {node} is {gib}.{tenth} GiB over its {cap} GiB: the newest day takes it and is not \
-             dropped; raise storage.archive_max_gib, or give it a larger disk"
+            "the archive of node {node} is {gib}.{tenth} GiB over its {cap} GiB limit because \
+             the newest day of data is never evicted; raise storage.archive_max_gib, and enlarge \
+             the disk if needed"
         )
     })
 }
 
-/// So much has ended and not left the state that soon nothing new is opened.
+/// Returns a message if a cell's archive backlog is approaching the limit at which new
+/// conversations are refused.
 fn archives_behind(group: &GroupView) -> Option<String> {
     let (count, bytes) = (group.ended_waiting, group.ended_waiting_bytes);
     let near = |now: u64, max: u64| now.saturating_mul(100) >= max * ENDED_PERCENT;
     (near(count, ENDED_MAX) || near(bytes, ENDED_BYTES_MAX)).then(|| {
         format!(
-            "{count} ended conversations of {}, {} MiB, wait for the archives: at {ENDED_MAX}, or {} MiB, nothing new \
-             is opened",
+            "archive backlog: {count} ended conversations in cell {} ({} MiB) are waiting to be \
+             archived; new conversations are refused at {ENDED_MAX} conversations or {} MiB",
             group.group,
             bytes >> 20,
             ENDED_BYTES_MAX >> 20
@@ -285,18 +301,19 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
             .find(|node| node.reachable)
             .map_or("", |node| node.peer_address.as_str());
         next.push(format!(
-            "antiphon join {seed} --site NAME    on a machine of a further site"
+            "antiphon join {seed} --site NAME    run on a machine at a new site"
         ));
     }
     if status.nodes.iter().any(|node| !node.reachable) {
         next.push(
-            "antiphon status --watch    see the node come back, or start it: antiphon serve"
+            "antiphon status --watch    wait for the unreachable node to return, or start it \
+             with: antiphon serve"
                 .to_owned(),
         );
     }
     for node in status.nodes.iter().filter(|node| node.drained.is_some()) {
         next.push(format!(
-            "antiphon node resume {}    let it lead and take clients again",
+            "antiphon node resume {}    end the drain so that the node can lead and serve clients again",
             node.node
         ));
     }
@@ -310,43 +327,47 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
     for group in &status.groups {
         if let Some((index, _)) = stops_all(group) {
             next.push(format!(
-                "antiphon cell skip --cell {} --index {index} --reason WHY    pass over the entry that stops \
-                 every replica",
+                "antiphon cell skip --cell {} --index {index} --reason WHY    skip the log entry \
+                 that halts the replicas",
                 group.group
             ));
         }
     }
     if status.plan_version == 0 {
-        next.push("antiphon floor apply floor.toml    bring a floor plan into force".to_owned());
+        next.push("antiphon routing apply routing.toml    apply a routing configuration".to_owned());
     }
     next
 }
 
-/// The last resort for a cell without its majority.
+/// Returns the suggested command of last resort for a cell that has lost its quorum.
 fn give_up(cell: &str) -> String {
     format!(
-        "antiphon cell give-up {cell} --i-lose-data    only if its nodes never come back: what was said in it is lost"
+        "antiphon cell abandon {cell} --accept-data-loss    only if its nodes will never return: its \
+         conversations are permanently lost"
     )
 }
 
-/// What an operator can do for a site that leads nothing.
+/// Returns the suggested command for a site that is down, drained or waiting for failback.
 fn site_next(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
     let site = &view.site;
     match view.state() {
         SiteState::Down if !answers(view, nodes) => Some(format!(
-            "antiphon site replace {site} --with SITE    only if it never comes back: another one takes over for good what it had"
+            "antiphon site replace {site} --with SITE    only if the site will never return: \
+             another site permanently takes over its work"
         )),
         SiteState::Draining => Some(format!(
-            "antiphon site open {site}    let it lead and take clients again"
+            "antiphon site resume {site}    end the drain so that the site can lead and serve clients again"
         )),
         SiteState::Up if view.led_elsewhere => Some(format!(
-            "antiphon site open {site}    it was down: others lead its cell until you give it back"
+            "antiphon site resume {site}    fail back: the site has recovered, but leadership \
+             stays at other sites until you resume it"
         )),
         _ => None,
     }
 }
 
-/// The entry at which a majority of the voters stopped, and how many did.
+/// If a majority of the voters halted at the same skippable entry, returns that entry's index and
+/// the number of halted voters.
 fn stops_all(group: &GroupView) -> Option<(u64, usize)> {
     let voters = group.members.iter().filter(|member| member.voter);
     let halts = group.members.iter().filter(|member| member.voter);
@@ -361,7 +382,7 @@ fn stops_all(group: &GroupView) -> Option<(u64, usize)> {
     (at_first >= majority).then_some((first, at_first))
 }
 
-/// The control group comes first, cells by name.
+/// Sorts groups for display: the control group first, then cells by name.
 pub(super) fn order(groups: &mut [GroupView]) {
     groups.sort_by(|a, b| {
         (a.group != CONTROL_NAME, &a.group).cmp(&(b.group != CONTROL_NAME, &b.group))

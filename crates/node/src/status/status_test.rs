@@ -1,4 +1,4 @@
-//! Claims about what a group survives and what a status says.
+//! Tests for fault tolerance calculations and status diagnostics.
 
 use pb::api::v1::{
     ArchiveView, FloorView, GetStatusResponse, GroupView, Health, MemberView, NodeView, SiteState,
@@ -56,7 +56,7 @@ fn five_voters_at_three_sites_survive_two_nodes_but_one_site() {
 }
 
 #[test]
-fn while_its_voters_change_a_group_survives_no_more_than_the_old_and_the_new_ones() {
+fn joint_consensus_tolerates_the_minimum_of_both_voter_sets() {
     let all = ["sha-n1", "fra-n1", "iad-n1", "sha-n2", "fra-n2"];
     let set = |names: &[&str]| VoterSet {
         nodes: names.iter().map(ToString::to_string).collect(),
@@ -89,7 +89,7 @@ fn five_sites_survive_two() {
 }
 
 #[test]
-fn one_voter_and_none_survive_nothing() {
+fn one_or_zero_voters_tolerate_no_failures() {
     assert_eq!(survives(&voters(&[("sha", true)])), outcome(0, 0, true));
     assert_eq!(survives(&[]), outcome(0, 0, false));
 }
@@ -143,7 +143,7 @@ fn of_three(reachable: [bool; 3]) -> GetStatusResponse {
 }
 
 #[test]
-fn a_whole_cluster_has_no_problems_and_nothing_to_do() {
+fn healthy_cluster_has_no_problems_or_suggestions() {
     let mut status = of_three([true; 3]);
     conclude(&mut status);
     assert_eq!(status.health(), Health::Ok);
@@ -159,17 +159,17 @@ fn a_whole_cluster_has_no_problems_and_nothing_to_do() {
 }
 
 #[test]
-fn a_lost_node_degrades_and_two_bring_it_down() {
+fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
     let mut status = of_three([true, false, true]);
     conclude(&mut status);
     assert_eq!(status.health(), Health::Degraded);
     assert_eq!(
         status.problems[0],
-        "node fra-n1 of site fra does not answer"
+        "node fra-n1 at site fra is unreachable"
     );
     assert_eq!(
         status.problems[2],
-        "group main would not survive the loss of one more site"
+        "group main would lose its quorum if one more site failed"
     );
     let mut status = of_three([true, false, false]);
     conclude(&mut status);
@@ -177,12 +177,12 @@ fn a_lost_node_degrades_and_two_bring_it_down() {
     assert!(
         status
             .problems
-            .contains(&"group main has lost its majority: nothing can be acknowledged".to_owned())
+            .contains(&"group main has lost its quorum and cannot commit writes".to_owned())
     );
 }
 
 #[test]
-fn two_sites_are_a_problem_and_the_next_command_is_to_join() {
+fn two_site_cluster_is_reported_with_a_join_suggestion() {
     let mut status = GetStatusResponse {
         nodes: vec![node("sha-n1", true), node("fra-n1", true)],
         groups: vec![group("control", "sha-n1", &["sha-n1"])],
@@ -192,7 +192,7 @@ fn two_sites_are_a_problem_and_the_next_command_is_to_join() {
     conclude(&mut status);
     assert_eq!(
         status.problems,
-        ["there are two sites (sha, fra): the cluster cannot survive the loss of either; add a third".to_owned()]
+        ["the cluster has only two sites (sha, fra) and cannot survive the loss of either; add a third site".to_owned()]
             .map(|sentence| sentence.replace("sha, fra", "fra, sha"))
     );
     assert!(
@@ -203,13 +203,14 @@ fn two_sites_are_a_problem_and_the_next_command_is_to_join() {
 }
 
 #[test]
-fn a_wall_clock_more_than_half_a_second_off_is_a_problem() {
+fn clock_skew_over_500_ms_is_reported() {
     let mut status = of_three([true; 3]);
     status.nodes[2].clock_offset_ms = -501;
     conclude(&mut status);
     assert_eq!(
         status.problems,
-        ["the wall clock of node iad-n1 is -501 ms off that of the answering node"]
+        ["the wall clock of node iad-n1 differs from the reporting node's by -501 ms; check time \
+         synchronization (NTP)"]
     );
 }
 
@@ -221,7 +222,7 @@ fn problems_with(change: impl FnOnce(&mut GetStatusResponse)) -> Vec<String> {
 }
 
 #[test]
-fn ended_conversations_that_do_not_leave_are_a_problem_before_they_refuse_new_ones() {
+fn archive_backlog_is_reported_before_new_conversations_are_refused() {
     let quiet = problems_with(|status| {
         status.groups[1].ended_waiting = 7_999;
         status.groups[1].ended_waiting_bytes = 53_687_091;
@@ -231,16 +232,16 @@ fn ended_conversations_that_do_not_leave_are_a_problem_before_they_refuse_new_on
     assert_eq!(
         many,
         [
-            "8000 ended conversations of main, 0 MiB, wait for the archives: at 10000, or 64 MiB, nothing new is \
-             opened"
+            "archive backlog: 8000 ended conversations in cell main (0 MiB) are waiting to be \
+             archived; new conversations are refused at 10000 conversations or 64 MiB"
         ]
     );
     let large = problems_with(|status| status.groups[1].ended_waiting_bytes = 53_687_092);
-    assert!(large[0].contains("51 MiB, wait"), "{large:?}");
+    assert!(large[0].contains("(51 MiB) are waiting"), "{large:?}");
 }
 
 #[test]
-fn what_is_lost_in_every_archive_is_named_once() {
+fn conversations_lost_from_every_archive_are_reported_once() {
     let lost = |named: &[&str], lost_count| {
         let named = named.iter().map(ToString::to_string).collect::<Vec<_>>();
         problems_with(|status| {
@@ -256,14 +257,14 @@ fn what_is_lost_in_every_archive_is_named_once() {
     assert_eq!(lost(&[], 0), Vec::<String>::new());
     let one = lost(&["c1-7"], 1);
     assert_eq!(one.len(), 1);
-    let said = "1 ended conversation is lost, damaged in the archive of every node: c1-7; ";
+    let said = "1 archived conversation is lost (corrupt in every node's archive): c1-7; ";
     assert!(one[0].starts_with(said), "{one:?}");
     let many = lost(&["c1-7", "c1-9"], 5);
     assert!(many[0].contains(": c1-7, c1-9 and 3 more; "), "{many:?}");
 }
 
 #[test]
-fn an_archive_whose_newest_day_has_no_room_is_a_problem_of_its_node() {
+fn archive_over_its_size_limit_is_reported_for_that_node() {
     let over = problems_with(|status| {
         status.nodes[1].archive = Some(ArchiveView {
             keeps_gib: 2,
@@ -272,12 +273,12 @@ fn an_archive_whose_newest_day_has_no_room_is_a_problem_of_its_node() {
         });
     });
     assert_eq!(over.len(), 1);
-    let said = "the archive of node fra-n1 is 1.5 GiB over its 2 GiB: the newest day takes it";
+    let said = "the archive of node fra-n1 is 1.5 GiB over its 2 GiB limit because the newest day of data";
     assert!(over[0].starts_with(said), "{over:?}");
 }
 
 #[test]
-fn what_replaces_a_site_for_good_is_said_while_it_is_down_and_silent() {
+fn site_replacement_is_suggested_only_while_the_site_is_unreachable() {
     let said = |is_back| {
         let mut status = of_three([true, is_back, true]);
         let mut fra = SiteView {
@@ -297,7 +298,7 @@ fn what_replaces_a_site_for_good_is_said_while_it_is_down_and_silent() {
 }
 
 #[test]
-fn a_cell_without_its_majority_can_be_given_up_while_the_others_live() {
+fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
     let five = ["sha-n1", "fra-n1", "iad-n1", "gru-n1", "mex-n1"];
     let lost = ["iad-n1", "gru-n1"];
     let nodes = five.iter().map(|name| node(name, !lost.contains(name)));
@@ -312,7 +313,7 @@ fn a_cell_without_its_majority_can_be_given_up_while_the_others_live() {
         ..GetStatusResponse::default()
     };
     conclude(&mut status);
-    let wanted = "antiphon cell give-up gru-c1 --i-lose-data ";
+    let wanted = "antiphon cell abandon gru-c1 --accept-data-loss ";
     let named = status.next.iter().filter(|line| line.starts_with(wanted));
     assert_eq!(named.count(), 1, "{:?}", status.next);
 }

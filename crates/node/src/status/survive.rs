@@ -1,29 +1,31 @@
-//! How many more losses a group survives.
-//! Promise: pure; sites are lost in the worst order.
-//! Not here: who is reachable (`gather`).
+//! Computes how many more node and site failures a Raft group can tolerate.
+//!
+//! The calculation is pure and assumes that sites fail in the worst order. The `aggregator` module
+//! determines which nodes are reachable.
 
 use std::collections::BTreeMap;
 
-/// A voter and whether it takes part now.
+/// A voter's site and whether the voter is currently reachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Voter {
     pub(super) site: String,
     pub(super) alive: bool,
 }
 
-/// What a group survives.
+/// The remaining fault tolerance of a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Survives {
-    /// More voters that may be lost.
+    /// The number of additional voters that can fail without losing the quorum.
     pub(super) nodes: u32,
-    /// More whole sites that may be lost, whichever they are.
+    /// The number of additional sites that can fail without losing the quorum, in the worst case.
     pub(super) sites: u32,
-    /// Whether a majority is there now.
+    /// True if a majority of the voters is currently reachable.
     pub(super) serves: bool,
 }
 
 impl Survives {
-    /// What a group survives that needs a majority of two sets of voters.
+    /// Combines the tolerance of two voter sets for joint consensus, which needs a majority of
+    /// each.
     pub(super) fn and(self, other: Self) -> Self {
         Self {
             nodes: self.nodes.min(other.nodes),
@@ -33,7 +35,7 @@ impl Survives {
     }
 }
 
-/// Counts the losses that leave a majority of all voters.
+/// Computes how many more failures still leave a majority of all voters.
 pub(super) fn survives(voters: &[Voter]) -> Survives {
     let majority = voters.len() / 2 + 1;
     let mut by_site: BTreeMap<&str, usize> = BTreeMap::new();

@@ -1,7 +1,8 @@
-//! A drill: a site is withdrawn from a cluster that can bear it, and comes back by itself.
-//! Promise: refused while anything is not as it should be, and of the site that answers; every node of the site is asked, and
-//! unless all of them begin, none stays away.
-//! Not here: dead lines (`outage`), what is measured meanwhile (the command line).
+//! Starts a site failure drill, which isolates a site from a healthy cluster for a limited time.
+//!
+//! A drill is refused if the cluster has any problem, or if it targets the site of the node that
+//! handles the request. If any node at the site fails to start the drill, it is ended on all of
+//! them. The `isolation` module blocks the network, and the CLI measures the impact.
 
 use std::time::Duration;
 
@@ -18,9 +19,10 @@ use super::Gatherer;
 use crate::drill::Drills;
 use crate::refuse::{field_invalid, refusal};
 
-/// One node.
+/// Timeout for the request to one node.
 const ASK_WAIT: Duration = Duration::from_secs(2);
-/// How long a drill may last, in milliseconds: until sites are declared down, and not until others have its votes.
+/// The allowed drill duration in milliseconds: long enough for the site to be declared down, but
+/// too short for its votes to move to other sites.
 const FOR_MS: std::ops::RangeInclusive<u64> = 10_000..=480_000;
 
 impl Gatherer {
@@ -29,18 +31,18 @@ impl Gatherer {
         request: &WithdrawSiteRequest,
     ) -> Result<WithdrawSiteResponse, Refusal> {
         if !FOR_MS.contains(&request.for_ms) {
-            return Err(field_invalid("for_ms", "lies outside 10 s to 8 min"));
+            return Err(field_invalid("for_ms", "must be between 10 s and 8 min"));
         }
         let status = self.status().await;
         let nodes = nodes_of(&status, &request.site)?;
         if let Some(problem) = status.problems.first()
             && status.health() != Health::Ok
         {
-            let message = format!("a drill would be an outage now: {problem}");
+            let message = format!("cannot start a drill while the cluster is unhealthy, because it could cause an outage: {problem}");
             return Err(refusal(ErrorReason::ClusterDegraded, message, 0).with("problem", problem));
         }
         if let Some(problem) = self.account.drills.still_ends(&request.site) {
-            let message = format!("a drill would be over at once: {problem}");
+            let message = format!("cannot start another drill yet: {problem}");
             return Err(refusal(ErrorReason::ClusterDegraded, message, 0).with("problem", problem));
         }
         let withdraw = WithdrawRequest {
@@ -53,9 +55,9 @@ impl Gatherer {
                 match self.account.doors.node_act(*id, request, ASK_WAIT).await {
                     Some(Ok(_)) => Ok(name.clone()),
                     Some(Err(refused)) => {
-                        Err(format!("{name} has not agreed: {}", refused.message))
+                        Err(format!("node {name} refused: {}", refused.message))
                     }
-                    None => Err(format!("there is no way to {name} at present")),
+                    None => Err(format!("node {name} is unreachable")),
                 }
             }
         });
@@ -63,7 +65,8 @@ impl Gatherer {
     }
 }
 
-/// What came of asking each node. Half a site that is away is no drill: whoever has begun is called back.
+/// Combines the nodes' responses. If any node failed to start the drill, ends it on the others,
+/// because a partly isolated site is not a valid drill.
 fn begun(
     drills: &Drills,
     request: &WithdrawSiteRequest,
@@ -79,22 +82,23 @@ fn begun(
         drills.end(site, &request.staff);
     }
     let message = format!(
-        "the drill is over before it began: {why}; what was cut off of {site} comes back within seconds"
+        "the drill was aborted: {why}; any isolated nodes at {site} will reconnect within seconds"
     );
     Err(refusal(ErrorReason::NodeUnreachable, message, 0).with("site", site))
 }
 
-/// The nodes of a site, by id and name. Whoever answers must be there to the end.
+/// Returns the ID and name of each node at a site. Refuses the reporting node's own site, because
+/// that node must stay connected throughout the drill.
 fn nodes_of(status: &GetStatusResponse, site: &str) -> Result<Vec<(u64, String)>, Refusal> {
     let there = || status.nodes.iter().filter(|node| node.site == site);
     if there().next().is_none() {
         let mut sites: Vec<&str> = status.nodes.iter().map(|node| &*node.site).collect();
         sites.dedup();
-        let problem = format!("{site} is none of {}", sites.join(", "));
+        let problem = format!("{site} does not exist; known sites: {}", sites.join(", "));
         return Err(field_invalid("site", problem));
     }
     if there().any(|node| node.node == status.answered_by) {
-        let problem = format!("{site} is that of the node that was asked: ask one of another site");
+        let problem = format!("{site} is the site of the node handling this request; connect to a node at another site");
         return Err(field_invalid("site", problem));
     }
     Ok(there()
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_drill_that_one_node_does_not_begin_is_ended_and_told_as_ended() {
+    async fn drill_is_aborted_if_any_node_fails_to_start_it() {
         let drills = Drills::default();
         let request = WithdrawSiteRequest {
             site: "fra".to_owned(),
@@ -116,15 +120,15 @@ mod tests {
         };
         let ran = Duration::from_secs(1);
         let both = ["fra-n1", "fra-n2"].map(|node| Ok(node.to_owned()));
-        let all = begun(&drills, &request, both.to_vec()).expect("all begin");
+        let all = begun(&drills, &request, both.to_vec()).expect("all nodes start the drill");
         assert_eq!(all.nodes, ["fra-n1", "fra-n2"]);
         assert_eq!(drills.ended_by("fra", ran), None);
 
-        let why = "there is no way to fra-n2 at present".to_owned();
+        let why = "node fra-n2 is unreachable".to_owned();
         let refused = begun(&drills, &request, vec![Ok("fra-n1".to_owned()), Err(why)]);
-        let told = refused.expect_err("one does not begin").message;
-        assert!(told.contains("no way to fra-n2"), "{told}");
-        assert!(told.ends_with("what was cut off of fra comes back within seconds"));
+        let told = refused.expect_err("one node fails to start the drill").message;
+        assert!(told.contains("node fra-n2 is unreachable"), "{told}");
+        assert!(told.ends_with("any isolated nodes at fra will reconnect within seconds"));
         assert_eq!(drills.ended_by("fra", ran).as_deref(), Some("mia"));
     }
 }

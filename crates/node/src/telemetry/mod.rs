@@ -1,7 +1,8 @@
-//! Traces of a node on their way to a collector.
-//! Promise: nothing waits for the collector; what it does not take in time is dropped and counted; why is logged once.
-//! Not here: making spans (`runtime::trace`), the protocol's own form (`otlp`), the way to a collector (`outside`);
-//! metrics.
+//! Exports a node's traces to an OpenTelemetry collector.
+//!
+//! Request handling never waits for the collector. Spans that it does not accept in time are
+//! dropped and counted, and the cause is logged once per outage. Spans are created by
+//! `platform::trace` and encoded by `otlp`. The `outbound` module opens the connection.
 
 mod otlp;
 
@@ -26,33 +27,34 @@ use crate::config::Config;
 use crate::error::NodeError;
 use crate::outside::{Outside, reason_of};
 
-/// Spans of one export: at 300 bytes each 150 KiB, far below any collector's receive limit of 4 MiB.
+/// Maximum number of spans per export. At 300 bytes each, a batch is 150 KiB, far below the 4 MiB
+/// receive limit of collectors.
 const BATCH_MAX: usize = 512;
-/// How long a batch waits for more.
+/// How long a batch waits for more spans before it is exported.
 const BATCH_WAIT: Duration = Duration::from_secs(1);
-/// One export.
+/// Timeout for one export call.
 const EXPORT_WAIT: Duration = Duration::from_secs(5);
-/// Pause after an export that failed; spans that come meanwhile wait, as many as `runtime::trace` keeps.
+/// Delay after a failed export. New spans queue in the meantime, up to the tracer's limit.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// What waits when the node goes away is exported within this, or not at all.
+/// Timeout for the final export at shutdown.
 const LAST_WAIT: Duration = Duration::from_millis(500);
 
-/// Spans that a collector has taken.
+/// The metric for spans that the collector accepted.
 pub(crate) const SPANS_SENT: Series = Series {
     name: "antiphon_trace_spans_sent_total",
     kind: Kind::Counter,
-    help: "Spans that the collector of `telemetry.otlp` has taken.",
+    help: "Spans accepted by the collector (`telemetry.otlp`).",
     labels: &[],
 };
-/// Spans that it has not.
+/// The metric for spans that were dropped.
 pub(crate) const SPANS_DROPPED: Series = Series {
     name: "antiphon_trace_spans_dropped_total",
     kind: Kind::Counter,
-    help: "Spans that were dropped because the collector did not take them in time.",
+    help: "Spans dropped because the collector did not accept them in time.",
     labels: &[],
 };
 
-/// The traces of a node. Cheap to clone.
+/// A handle to a node's tracer and export counters. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Telemetry {
     tracer: Tracer,
@@ -66,12 +68,12 @@ struct Counts {
 }
 
 impl Telemetry {
-    /// Begins to export if the configuration names a collector, until `stop` says so; what makes the node's
-    /// spans is in the environment that is given back.
+    /// Starts the exporter if a collector is configured. It runs until `stop` is canceled. The
+    /// returned `Env` contains the node's tracer.
     ///
     /// # Errors
-    /// When the collector's address cannot be used, or the authorities for its certificate cannot be read; nothing
-    /// is dialled yet.
+    /// Fails if the collector's address is invalid or the CA certificates cannot be read. This
+    /// function does not connect to the collector.
     pub(crate) async fn start(
         config: &Config,
         mut env: Env,
@@ -108,28 +110,28 @@ impl Telemetry {
         Ok((telemetry, env))
     }
 
-    /// Spans that the collector has taken, and spans that were dropped.
+    /// Returns the number of spans that the collector accepted and the number that were dropped.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let dropped = self.counted.dropped.get() + self.tracer.dropped();
         (self.counted.sent.get(), dropped)
     }
 }
 
-/// What to do where nothing is taken.
-const NEXT: &str = "see that the collector in telemetry.otlp listens there";
-/// The same where the reason may be a certificate.
-const NEXT_WITH_TLS: &str = "see that the collector in telemetry.otlp listens there with TLS, and that an authority in \
-    telemetry.otlp_ca_file signed its certificate for that name";
+/// The advice that is logged when an export fails.
+const NEXT: &str = "check that a collector is listening at the address in telemetry.otlp";
+/// The advice that is logged when an export over TLS fails, possibly because of the certificate.
+const NEXT_WITH_TLS: &str = "check that a collector is listening with TLS at the address in telemetry.otlp, and that its \
+ certificate is valid for that host and signed by a CA in telemetry.otlp_ca_file";
 
-/// Takes spans away.
+/// The task that batches spans and sends them to the collector.
 struct Export {
     client: TraceServiceClient<Channel>,
     resource: Resource,
     spans: Receiver<Span>,
     counted: Arc<Counts>,
-    /// What to do where the collector takes nothing.
+    /// The advice to log when an export fails.
     next: &'static str,
-    /// That the collector takes nothing was said, and not yet that it does again.
+    /// True if a failure was logged and no export has succeeded since.
     is_told: bool,
 }
 
@@ -164,7 +166,8 @@ impl Export {
         }
     }
 
-    /// A batch that begins with `first`.
+    /// Collects a batch that starts with `first`, until it is full, its deadline passes or the node
+    /// stops.
     async fn gather(&mut self, first: Span, stop: &Stop) -> Vec<Span> {
         let by = Instant::now() + BATCH_WAIT;
         let mut batch = vec![first];
@@ -182,7 +185,7 @@ impl Export {
         batch
     }
 
-    /// Whether the collector took it.
+    /// Sends a batch. Returns true if the collector accepted it.
     async fn export(&mut self, batch: Vec<Span>, within: Duration) -> bool {
         let count = batch.len();
         let request = otlp::request(&self.resource, batch);
@@ -190,19 +193,19 @@ impl Export {
             Ok(Ok(_)) => {
                 (0..count).for_each(|_| self.counted.sent.count());
                 if std::mem::take(&mut self.is_told) {
-                    tracing::info!("the collector takes traces again");
+                    tracing::info!("trace export has recovered");
                 }
                 return true;
             }
             Ok(Err(status)) => reason_of(&status),
-            Err(_) => format!("no answer within {within:?}"),
+            Err(_) => format!("no response within {within:?}"),
         };
         if !std::mem::replace(&mut self.is_told, true) {
             let next = self.next;
             tracing::warn!(
                 reason,
                 next,
-                "the collector takes no traces; they are dropped"
+                "trace export failed; dropping spans"
             );
         }
         false

@@ -1,6 +1,7 @@
-//! Spans in the form of the OpenTelemetry protocol.
-//! Promise: ids as W3C orders their bytes; nothing but what the span holds.
-//! Not here: sending them (`mod`).
+//! Converts spans to OpenTelemetry Protocol (OTLP) messages.
+//!
+//! IDs use the W3C (big-endian) byte order. An exported span contains only what the original span
+//! recorded. The parent module sends the messages.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
@@ -12,10 +13,10 @@ use runtime::trace::{Fact, Span, SpanKind, Trace};
 
 use crate::config::Config;
 
-/// The trace and its span are recorded: the one flag that W3C has.
+/// The W3C `sampled` trace flag.
 const SAMPLED: u32 = 1;
 
-/// Which node the spans are of.
+/// Builds the OTLP resource that identifies this node.
 pub(super) fn resource(config: &Config) -> Resource {
     let facts = [
         ("service.name", "antiphon".to_owned()),
@@ -31,7 +32,7 @@ pub(super) fn resource(config: &Config) -> Resource {
     }
 }
 
-/// One export.
+/// Builds the export request for one batch of spans.
 pub(super) fn request(resource: &Resource, spans: Vec<Span>) -> ExportTraceServiceRequest {
     let scope = InstrumentationScope {
         name: "antiphon".to_owned(),

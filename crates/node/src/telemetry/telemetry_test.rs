@@ -1,4 +1,4 @@
-//! Claims about traces of a whole cluster, as a collector in the same process sees them.
+//! Tests tracing across a whole cluster, using an in-process collector.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,17 +27,17 @@ const COLLECTOR: &str = "127.0.0.1:4317";
 const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const TRACE_ID: &str = "0af7651916cd43dd8448eb211c80319c";
 const CLIENT_SPAN: &str = "b7ad6b7169203331";
-/// A virtual minute: far above every deadline on the way.
+/// One minute of virtual time, far longer than any deadline involved.
 pub(super) const WAIT: Duration = Duration::from_secs(60);
 
-/// A span with the node that it is of.
+/// A received span and the node that exported it.
 #[derive(Debug, Clone)]
 struct Seen {
     node: String,
     span: Span,
 }
 
-/// Keeps what it is sent.
+/// A fake collector that stores everything it receives.
 #[derive(Clone, Default)]
 pub(super) struct Collector {
     seen: Arc<Mutex<Vec<Seen>>>,
@@ -70,13 +70,13 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// The names of the spans that came.
+    /// Returns the names of the received spans.
     pub(super) fn names(&self) -> Vec<String> {
         let seen = self.seen.lock();
         seen.iter().map(|seen| seen.span.name.clone()).collect()
     }
 
-    /// Listens on the network of `env`.
+    /// Starts a collector on the network of `env`.
     async fn start(env: &Env) -> (Self, Server) {
         let collector = Self::default();
         let listener = env
@@ -93,7 +93,8 @@ impl Collector {
         (collector, server)
     }
 
-    /// Waits until enough spans are of or linked to the trace; all of them.
+    /// Waits until the spans that belong or link to the test trace satisfy `enough`, and returns
+    /// them.
     async fn of_trace(&self, enough: impl Fn(&[Seen]) -> bool) -> Vec<Seen> {
         let looking = async {
             loop {
@@ -134,7 +135,8 @@ async fn traced_cluster(env: &Env, sample: f64) -> Dev {
     formed_with(env, options).await
 }
 
-/// Three replicas have applied what was asked at the edge and answered by the leader.
+/// Returns true if there are spans from the edge, from the leader, and from all three replicas that
+/// applied the entry.
 fn is_whole(seen: &[Seen], edge: &str, owner: &str) -> bool {
     let nodes: BTreeSet<&str> = named(seen, "apply")
         .iter()
@@ -144,7 +146,7 @@ fn is_whole(seen: &[Seen], edge: &str, owner: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_has_one_trace_from_its_client_over_edge_and_leader_to_each_replica() {
+async fn call_is_traced_through_edge_leader_and_replicas() {
     let env = memory::env(51);
     let (collector, _server) = Collector::start(&env).await;
     let dev = traced_cluster(&env, 0.0).await;
@@ -153,15 +155,16 @@ async fn a_call_has_one_trace_from_its_client_over_edge_and_leader_to_each_repli
     opened(&client.traced(TRACEPARENT).unwrap()).await;
     let edge = "/antiphon.api.v1.ConversationService/Open";
     let seen = collector
-        .of_trace(|seen| is_whole(seen, edge, "answer"))
+        .of_trace(|seen| is_whole(seen, edge, "handle request"))
         .await;
-    // A client that comes before the cell has the floor plan is refused, and asks again.
+    // A request that arrives before the cell has its routing configuration is refused and retried,
+    // so follow the span IDs of the successful attempt.
     let of = |name: &str, span_id: &[u8]| {
         let found = named(&seen, name).into_iter();
         let mut found = found.filter(|one| one.span.span_id == span_id);
         found.next().unwrap_or_else(|| panic!("{name}: {seen:#?}"))
     };
-    let answer = of("answer", &named(&seen, "apply")[0].span.links[0].span_id);
+    let answer = of("handle request", &named(&seen, "apply")[0].span.links[0].span_id);
     let call = of(edge, &answer.span.parent_span_id);
     assert_eq!(hex(&call.span.parent_span_id), CLIENT_SPAN);
     assert_eq!(answer.span.parent_span_id, call.span.span_id);
@@ -170,13 +173,13 @@ async fn a_call_has_one_trace_from_its_client_over_edge_and_leader_to_each_repli
     assert!(answer.node.contains(&leading), "{answer:?}");
     assert!(
         !call.node.contains(&leading),
-        "it came through another node"
+        "the call entered through a follower"
     );
     for apply in named(&seen, "apply") {
         assert_ne!(
             hex(&apply.span.trace_id),
             TRACE_ID,
-            "it links, it does not lengthen"
+            "an apply span links to the trace instead of joining it"
         );
         assert_eq!(apply.span.links[0].span_id, answer.span.span_id);
     }
@@ -185,7 +188,7 @@ async fn a_call_has_one_trace_from_its_client_over_edge_and_leader_to_each_repli
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_of_a_stream_has_a_span_of_its_own_on_each_node_of_its_way() {
+async fn stream_message_has_a_span_on_each_node_it_passes() {
     let env = memory::env(52);
     let (collector, _server) = Collector::start(&env).await;
     let dev = traced_cluster(&env, 0.0).await;
@@ -199,9 +202,9 @@ async fn a_message_of_a_stream_has_a_span_of_its_own_on_each_node_of_its_way() {
         .attach(&id, 0);
     conversation.send("one").await.unwrap();
     conversation.send("two").await.unwrap();
-    let enough = |seen: &[Seen]| named(seen, "apply").len() >= 6 && named(seen, "act").len() >= 2;
+    let enough = |seen: &[Seen]| named(seen, "apply").len() >= 6 && named(seen, "handle action").len() >= 2;
     let seen = collector.of_trace(enough).await;
-    let (up, acts) = (named(&seen, "stream send"), named(&seen, "act"));
+    let (up, acts) = (named(&seen, "stream send"), named(&seen, "handle action"));
     assert_eq!((up.len(), acts.len()), (2, 2), "{seen:#?}");
     for act in acts {
         let parent = up
@@ -213,7 +216,7 @@ async fn a_message_of_a_stream_has_a_span_of_its_own_on_each_node_of_its_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_asked_for_is_traced_by_share_alone_and_says_nothing_of_people() {
+async fn sampling_follows_ratio_and_spans_contain_no_personal_data() {
     for (seed, sample) in [(53, 1.0), (54, 0.0)] {
         let env = memory::env(seed);
         let (collector, _server) = Collector::start(&env).await;
@@ -234,7 +237,7 @@ async fn what_nobody_asked_for_is_traced_by_share_alone_and_says_nothing_of_peop
     }
 }
 
-/// Ten messages one after the other through a node that does not lead; the longest that one of them took.
+/// Sends ten messages in sequence through a follower and returns the highest latency.
 async fn ten_messages(env: &Env, dev: &Dev) -> Duration {
     let (order, _) = by_role(dev).await;
     let client = client_of(env, &order[..1]);
@@ -252,7 +255,7 @@ async fn ten_messages(env: &Env, dev: &Dev) -> Duration {
     longest
 }
 
-/// A collector that takes connections, and neither reads nor answers.
+/// Starts a collector that accepts connections but never reads or responds.
 async fn hanging(env: &Env) {
     let listener = env.network.listen(COLLECTOR.parse().unwrap()).await;
     let mut listener = listener.unwrap();
@@ -266,7 +269,7 @@ async fn hanging(env: &Env) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_collector_that_is_not_there_or_hangs_costs_spans_and_nothing_else() {
+async fn missing_or_hanging_collector_only_drops_spans() {
     let untraced = {
         let env = memory::env(55);
         let dev = formed_with(&env, DevOptions::default()).await;
@@ -281,16 +284,17 @@ async fn a_collector_that_is_not_there_or_hangs_costs_spans_and_nothing_else() {
         }
         let dev = traced_cluster(&env, 1.0).await;
         let longest = ten_messages(&env, &dev).await;
-        // Time stands still but for what is waited for: a wait for the collector would show as its time-out.
+        // Virtual time advances only during waits, so blocking on the collector would add its
+        // timeout to the latency.
         assert!(
             longest <= untraced + Duration::from_millis(20),
-            "{longest:?} after {untraced:?}, hangs: {hangs}"
+            "latency is {longest:?} with tracing and {untraced:?} without; hangs: {hangs}"
         );
         sleep(EXPORT_WAIT + BATCH_WAIT * 2).await;
         let counts = dev.nodes().iter().map(|node| node.telemetry().counts());
         let (sent, dropped) = counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         assert_eq!(sent, 0, "hangs: {hangs}");
-        assert!(dropped > 0, "what was not taken is counted, hangs: {hangs}");
+        assert!(dropped > 0, "dropped spans must be counted; hangs: {hangs}");
         let begun = Instant::now();
         dev.shutdown().await;
         assert!(begun.elapsed() < Duration::from_secs(5), "hangs: {hangs}");

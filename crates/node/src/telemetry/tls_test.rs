@@ -1,5 +1,7 @@
-//! Claims about a collector with TLS. Its certificate and the authorities stand in `certificates`: made once with
-//! openssl, valid from 2020 to 2120, with keys that are secret to nobody.
+//! Tests trace export over TLS.
+//!
+//! The collector's certificate and the CAs are in `certificates`. They were generated once with
+//! openssl and are valid from 2020 to 2120. Their keys are test data, not secrets.
 
 use std::io;
 use std::pin::Pin;
@@ -24,7 +26,7 @@ const KEY: &[u8] = include_bytes!("certificates/collector.key");
 const CA_FILE: &str = "/etc/antiphon/ca.pem";
 const ADDRESS: &str = "127.0.0.1:4317";
 
-/// A connection as tonic's server takes one.
+/// Wraps an accepted connection for tonic's server.
 struct Taken(BoxConn);
 
 impl Connected for Taken {
@@ -61,7 +63,7 @@ impl AsyncWrite for Taken {
     }
 }
 
-/// A collector that speaks TLS alone, on the network of `env`.
+/// Starts a TLS-only collector on the network of `env`.
 async fn collecting(env: &Env) -> Collector {
     let collector = Collector::default();
     let listener = env.network.listen(ADDRESS.parse().unwrap()).await;
@@ -104,14 +106,14 @@ fn config() -> Config {
     config
 }
 
-/// What this thread logs from now on.
+/// Starts capturing this thread's log output.
 fn logged() -> (Logs, tracing::subscriber::DefaultGuard) {
     let config = Config::default();
     let (subscriber, logs) = subscriber(&config, Place::default(), false, io::sink).unwrap();
     (logs, tracing::subscriber::set_default(subscriber))
 }
 
-/// Makes a span and waits until a batch with it was taken or dropped; both counts.
+/// Creates a span and waits until it is exported or dropped. Returns the (sent, dropped) counts.
 async fn traced(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
     let before = telemetry.counts();
     drop(env.tracer.begin(None, "work", SpanKind::Server));
@@ -120,12 +122,12 @@ async fn traced(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
             sleep(BATCH_WAIT).await;
         }
     };
-    timeout(WAIT, counted).await.expect("it is tried");
+    timeout(WAIT, counted).await.expect("the exporter attempts an export");
     telemetry.counts()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_collector_with_a_certificate_of_the_named_authority_receives_spans() {
+async fn collector_signed_by_configured_ca_receives_spans() {
     let env = memory::env(71);
     let collector = collecting(&env).await;
     with_file(&env, CA).await;
@@ -144,7 +146,7 @@ async fn a_collector_with_a_certificate_of_the_named_authority_receives_spans() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_collector_whose_authority_is_another_one_is_told_once_with_what_to_do() {
+async fn untrusted_collector_is_logged_once_with_advice() {
     let env = memory::env(72);
     let collector = collecting(&env).await;
     with_file(&env, OTHER_CA).await;
@@ -157,7 +159,7 @@ async fn a_collector_whose_authority_is_another_one_is_told_once_with_what_to_do
     }
     assert_eq!(collector.names(), Vec::<String>::new());
     let (said, _) = logs.ring.text();
-    let told = said.lines().filter(|line| line.contains("takes no traces"));
+    let told = said.lines().filter(|line| line.contains("trace export failed"));
     let told: Vec<&str> = told.collect();
     assert_eq!(told.len(), 1, "{said}");
     assert!(told[0].contains("certificate"), "{said}");
@@ -167,10 +169,10 @@ async fn a_collector_whose_authority_is_another_one_is_told_once_with_what_to_do
 }
 
 #[tokio::test(start_paused = true)]
-async fn authorities_that_cannot_be_read_are_told_before_anything_starts() {
+async fn unreadable_ca_file_fails_startup() {
     for (file, why) in [
-        (None, "no such file"),
-        (Some("none"), "no certificate in PEM"),
+        (None, "file not found"),
+        (Some("none"), "no PEM certificate"),
     ] {
         for named in ["", CA_FILE] {
             let env = memory::env(73);
@@ -180,7 +182,7 @@ async fn authorities_that_cannot_be_read_are_told_before_anything_starts() {
                 with_file(&env, content.as_bytes()).await;
             }
             let started = Telemetry::start(&config, env, StopSource::new().token()).await;
-            let refused = started.map(drop).expect_err("nobody could be trusted");
+            let refused = started.map(drop).expect_err("startup must fail without a usable CA");
             let said = refused.to_string();
             assert!(said.contains("telemetry.otlp_ca_file"), "{said}");
             match named.is_empty() {

@@ -1,6 +1,8 @@
-//! Every replica of a cell proven by its own node, and what they say compared.
-//! Promise: a node that does not answer is named; what runs is asked about again, never waited for.
-//! Not here: the proof itself (`live`).
+//! Coordinates the verification of a running cell: each node verifies its own replica, and the
+//! results are collected for comparison.
+//!
+//! A node that does not respond is reported as unreachable. The call never waits for a verification
+//! to finish, so the caller polls. The `live` module verifies each replica.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +15,11 @@ use pb::raft::v1::{ProveRequest, forward_answer};
 use crate::refuse;
 use crate::status::{Gatherer, OwnAccount};
 
-/// One question to one node.
+/// Timeout for one request to a node.
 const ASK_WAIT: Duration = Duration::from_secs(2);
 
-/// Asks every member; the first question of a proof fixes the index at which they are compared.
+/// Starts or polls the verification on every member of a cell. The first request, with an `index`
+/// of 0, selects the log index at which the replicas are compared.
 pub(crate) async fn verify(
     gatherer: &Gatherer,
     request: VerifyCellRequest,
@@ -42,7 +45,7 @@ fn members(gatherer: &Gatherer, name: &str) -> Result<(CellId, Vec<(u64, String)
     let mut cells = control.cells.iter();
     let found = cells.find(|(_, cell)| cell.name == name);
     let (id, cell) = found.ok_or_else(|| {
-        refuse::field_invalid("cell", format!("{name} is no cell of this cluster"))
+        refuse::field_invalid("cell", format!("this cluster has no cell named {name}"))
     })?;
     let members = cell.voters().map(|member| {
         let node = control.nodes.get(&member);
@@ -89,5 +92,5 @@ async fn ask_one(
     }
 }
 
-/// What the node's own replicas are proven with.
+/// The verification job and data sources for this node's own replicas.
 pub(crate) type OwnProofs = Arc<(super::live::Proofs, super::live::Sources)>;

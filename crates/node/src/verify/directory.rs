@@ -1,7 +1,8 @@
-//! A data directory read as it stands: a copy, or that of a node which does not run.
-//! Promise: not a byte is changed; a directory in use is refused; memory is that of one segment and
-//! of the states, however long the log is.
-//! Not here: the node that runs (`live`).
+//! Offline verification and replay of a data directory, either a copy or that of a stopped node.
+//!
+//! The directory is never modified, and one that is in use is refused. Memory use is one log
+//! segment plus the state machines, regardless of the length of the log. The `live` module verifies
+//! a running node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,42 +28,42 @@ use super::survey::{Standing, Survey};
 use super::{Breach, GroupProof, hex, rules};
 use crate::control::CONTROL_GROUP;
 
-/// Where a node's parts lie in its directory.
+/// Names of the entries in a node's data directory.
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 const LOCK: &str = "lock";
 
-/// Why a directory could not be read.
+/// Reason that a data directory could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// A process has it.
+    /// Another process has locked the directory.
     #[error(
-        "the data directory {} is in use: what is being written is not to be read. Ask the node itself \
+        "the data directory {} is in use and cannot be read safely. Verify the running node \
          (`antiphon verify --addr HOST:PORT`), stop it first, or verify a copy",
         path.display()
     )]
     InUse {
-        /// The directory.
+        /// Path of the data directory.
         path: PathBuf,
     },
-    /// There is no log in it.
-    #[error("{} is no data directory of a node: its folder `log` is not there or empty", path.display())]
+    /// The directory contains no log.
+    #[error("{} is not a node's data directory: its `log` subdirectory is missing or empty", path.display())]
     NotThere {
-        /// The directory.
+        /// Path of the data directory.
         path: PathBuf,
     },
-    /// The disk failed.
-    #[error("it cannot be read: {0}")]
+    /// Reading from disk failed.
+    #[error("cannot read the data directory: {0}")]
     Io(#[from] io::Error),
-    /// The log is damaged.
+    /// The log is corrupt.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// A snapshot is damaged.
+    /// A snapshot is corrupt.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
 }
 
-/// A snapshot as it stands.
+/// A snapshot loaded from disk.
 struct Kept {
     index: u64,
     chain: Option<Chain>,
@@ -76,32 +77,33 @@ enum State {
     Unreadable(String),
 }
 
-/// What a directory holds.
+/// Result of verifying a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirectoryProof {
-    /// The proof of every group, from its snapshot and its log.
+    /// The verification result for each Raft group, from its snapshot and log.
     pub groups: Vec<GroupProof>,
-    /// What the node knows of its cluster; `None` where it has no control group.
+    /// The node's copy of the control state, or `None` if it has no control group replica.
     pub control: Option<Control>,
-    /// The audit journal, on which nothing of the groups rests.
+    /// The verification result for the audit journal. The groups' results do not depend on it.
     pub journal: JournalProof,
 }
 
-/// What applying log and journal of a directory once more came to.
+/// Result of replaying the log and audit journal of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replayed {
-    /// Whose directory it is; `None` where it does not say.
+    /// The node that the directory belongs to, or `None` if it has no identity file.
     pub node: Option<NodeId>,
-    /// The proof of every group.
+    /// The verification result for each replayed group.
     pub groups: Vec<GroupProof>,
-    /// What the node knows of its cluster; `None` where it has no control group.
+    /// The node's copy of the control state, or `None` if it has no control group replica.
     pub control: Option<Control>,
 }
 
-/// Proves every group of a directory, and reads its audit journal.
+/// Verifies every Raft group and the audit journal in a data directory.
 ///
 /// # Errors
-/// When log or snapshots cannot be read at all; what does not hold is in the proofs.
+/// Fails if the log or the snapshots cannot be read at all. Violations are reported in the result
+/// instead.
 pub async fn verify_directory(
     disk: Arc<dyn Disk>,
     dir: &Path,
@@ -117,8 +119,8 @@ pub async fn verify_directory(
     })
 }
 
-/// A directory whose log and journal were read once: what it has of each cell is known before anything is applied. No node
-/// starts on it meanwhile.
+/// A data directory whose log and audit journal have been scanned once, so that each cell's range
+/// of entries is known before replay. It holds the directory lock, so no node can start on it.
 pub struct DataDirectory {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -128,10 +130,11 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Reads log and journal of a directory as far back as both reach without a gap.
+    /// Opens a data directory and scans its log and audit journal as far back as they are
+    /// contiguous.
     ///
     /// # Errors
-    /// As [`verify_directory`].
+    /// See [`verify_directory`].
     pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, VerifyError> {
         Self::read(disk, dir, Reach::Journal).await
     }
@@ -149,7 +152,7 @@ impl DataDirectory {
         })
     }
 
-    /// By cell, the entries that can be applied once more: the first and the last.
+    /// Returns the range of log indexes that can be replayed for each cell.
     pub fn cells(&self) -> BTreeMap<CellId, RangeInclusive<u64>> {
         let Surveyed { groups, kept, .. } = &self.surveyed;
         let cells = groups.iter().filter(|(group, _)| group.0 != CONTROL_GROUP);
@@ -162,16 +165,17 @@ impl DataDirectory {
         held.collect()
     }
 
-    /// The latest wall clock that an entry of any cell names, Unix milliseconds; 0 for none.
+    /// Returns the latest wall-clock time in any cell's entries, in Unix milliseconds, or 0 if
+    /// there is none.
     pub fn newest_wall_ms(&self) -> u64 {
         self.surveyed.newest_wall_ms
     }
 
-    /// Applies every entry of these cells once more, and those of the control group. What each did to a cell is given to `hear`;
-    /// entries of one cell come in their order.
+    /// Replays all entries of the given cells and of the control group. Calls `observer` with the
+    /// result of each cell entry, in log order within each cell.
     ///
     /// # Errors
-    /// As [`verify_directory`].
+    /// See [`verify_directory`].
     pub async fn replay(
         mut self,
         cells: &BTreeSet<CellId>,
@@ -180,7 +184,7 @@ impl DataDirectory {
         self.apply(Some(cells), hear).await
     }
 
-    /// Applies these cells, or all of them.
+    /// Replays the given cells, or all cells if `cells` is `None`.
     async fn apply(
         &mut self,
         cells: Option<&BTreeSet<CellId>>,
@@ -197,7 +201,7 @@ impl DataDirectory {
         for (group, survey) in &mut groups {
             replays.insert(*group, Replay::new(*group, survey, kept.get(group)));
         }
-        // What is needed of a snapshot is in its replay by now.
+        // Each replay has copied what it needs from its snapshot, so free the memory.
         drop(kept);
         let mut scan = self.reach.scan(&self.disk, &self.dir.join(LOG)).await?;
         while scan
@@ -218,12 +222,12 @@ impl DataDirectory {
     }
 }
 
-/// How far back entries are read.
+/// Which files a scan reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
-    /// What a node needs.
+    /// Only the Raft log, which is all that a node needs to run.
     Log,
-    /// And what the audit journal keeps.
+    /// The Raft log and the older segments in the audit journal.
     Journal,
 }
 
@@ -236,7 +240,7 @@ impl Reach {
     }
 }
 
-/// What came of every group, and what the node knows of its cluster.
+/// Finishes all replays. Returns the result for each group and the control state.
 fn finish(
     replays: BTreeMap<GroupId, Replay>,
     mut surveys: BTreeMap<GroupId, Survey>,
@@ -250,14 +254,15 @@ fn finish(
         replay.finish(group, survey)
     });
     let mut groups: Vec<GroupProof> = finished.collect();
-    // What is left of a cell that was given up is nobody's any more, and its log is not kept.
+    // Ignore the remains of abandoned cells, because their logs are not retained.
     if let Some(control) = &control {
         groups.retain(|proof| !control.parts().is_given_up(CellId(proof.group)));
     }
     (groups, control)
 }
 
-/// Keeps a node from starting on the directory meanwhile; a copy has no lock file.
+/// Locks the directory so that no node can start on it. Returns `None` for a copy without a lock
+/// file.
 async fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<DiskLock>, VerifyError> {
     let path = dir.to_owned();
     let names = disk.list(dir).await;
@@ -276,16 +281,16 @@ async fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<DiskLock>, VerifyErr
     }
 }
 
-/// What the first reading found.
+/// Results of the first pass over the log.
 #[derive(Default)]
 struct Surveyed {
     groups: BTreeMap<GroupId, Survey>,
-    /// Snapshots, by group.
+    /// The current snapshot of each group.
     kept: BTreeMap<GroupId, Kept>,
     newest_wall_ms: u64,
 }
 
-/// The first reading, and the snapshots of the groups that it finds.
+/// Loads each group's snapshot and makes the first pass over the log.
 async fn survey(
     disk: &Arc<dyn Disk>,
     (log, reach): (&Path, Reach),
@@ -304,7 +309,8 @@ async fn survey(
     } = &mut surveyed;
     let mut scan = reach.scan(disk, log).await?;
     loop {
-        // Of each segment the last command of each cell is read: their clocks hardly run back.
+        // Decode only each cell's last command in a segment, because wall-clock times rarely go
+        // backward.
         let mut last = BTreeMap::new();
         let is_more = scan
             .next_segment(&mut |group, found, place| {
@@ -327,7 +333,7 @@ async fn survey(
     }
 }
 
-/// The wall clock that an entry of a cell names, Unix milliseconds; 0 for none.
+/// Returns the wall-clock time of a cell entry in Unix milliseconds, or 0 if it has none.
 fn wall_ms_of(payload: &Bytes) -> u64 {
     let entry = command_of(payload).and_then(|command| wire::cell::decode_entry(command).ok());
     entry.map_or(0, |entry| entry.wall_ms)
@@ -366,12 +372,13 @@ async fn read_snapshot(
     }))
 }
 
-/// One group being applied again.
+/// State of the replay of one Raft group.
 struct Replay {
     prover: Prover,
     standing: Standing,
     from_snapshot: Option<u64>,
-    /// Where the state is compared with a snapshot that the log reaches back behind.
+    /// Index and hash of a snapshot to compare the replayed state with. Set if the log reaches back
+    /// past the snapshot.
     compare_at: Option<(u64, [u8; 32])>,
     first: Option<u64>,
     breach: Option<Breach>,
@@ -383,7 +390,7 @@ impl Replay {
         let standing = survey.finish();
         let skips = Arc::new(standing.skips.clone());
         let is_control = group.0 == CONTROL_GROUP;
-        // With the whole log everything is applied again, and the snapshot is compared on the way.
+        // If the log is complete, replay all of it and compare the snapshot along the way.
         let from = kept.filter(|_| survey.is_cut_short);
         let breach = kept.and_then(|kept| check_snapshot(kept, survey));
         let prover = match (
@@ -433,7 +440,7 @@ impl Replay {
         self.took_ms += u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     }
 
-    /// The state that the log makes against the one that a snapshot holds.
+    /// Compares the replayed state with the snapshot if the snapshot was taken at `index`.
     fn compare(&mut self, index: u64) {
         let Some((_, theirs)) = self.compare_at.filter(|(at, _)| *at == index) else {
             return;
@@ -444,7 +451,7 @@ impl Replay {
         };
         if ours != theirs && self.breach.is_none() {
             let seen = format!(
-                "the state that the log makes is {}, and the snapshot holds {}",
+                "the replayed state has hash {}, but the snapshot has {}",
                 hex(&ours),
                 hex(&theirs)
             );
@@ -480,15 +487,15 @@ impl Replay {
     }
 }
 
-/// Whether a snapshot can be read and stands where the log's chain says.
+/// Checks that a snapshot can be decoded and that its log chain hash matches the log.
 fn check_snapshot(kept: &Kept, survey: &Survey) -> Option<Breach> {
     if let State::Unreadable(reason) = &kept.state {
-        let seen = format!("the snapshot cannot be read: {reason}");
+        let seen = format!("cannot decode the snapshot: {reason}");
         return Some(Breach::new(kept.index, rules::READABLE, seen));
     }
     let (ours, theirs) = survey.at_snapshot.zip(kept.chain)?;
     (ours != theirs).then(|| {
-        let seen = format!("the log's chain there is {ours}, and the snapshot says {theirs}");
+        let seen = format!("the log chain at this index is {ours}, but the snapshot has {theirs}");
         Breach::new(kept.index, rules::SNAPSHOT, seen)
     })
 }

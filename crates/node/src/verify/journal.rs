@@ -1,7 +1,9 @@
-//! What the audit journal of a directory holds, for people and programs.
-//! Promise: not a byte is changed; what does not hold is named by group, entry and place; a journal that
-//! cannot be read says so and keeps nothing else from being proven.
-//! Not here: how it is read (`store`), the log and its snapshots (`directory`).
+//! Verifies the audit journal in a data directory and summarizes its contents.
+//!
+//! The journal is never modified. Each violation is reported with its group, entries and file
+//! location. An unreadable journal is reported as such and does not prevent other checks.
+//!
+//! The `storage` crate reads the journal. The `directory` module verifies the log and snapshots.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -11,50 +13,52 @@ use std::sync::Arc;
 use runtime::Disk;
 use store::{JournalContent, JournalFault, JournalProblem, read_journal};
 
-/// What a journal holds.
+/// Result of verifying an audit journal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JournalProof {
-    /// Segments kept.
+    /// Number of segments in the journal.
     pub segments: u64,
-    /// Their bytes.
+    /// Total size of the segments, in bytes.
     pub bytes: u64,
-    /// The oldest UTC day on which a segment left the log, counted from 1970-01-01; `None` when it is empty.
+    /// The earliest UTC day on which a segment moved from the log to the journal, in days since
+    /// 1970-01-01. `None` if the journal is empty.
     pub oldest_day: Option<u32>,
-    /// The newest one.
+    /// The latest UTC day on which a segment moved to the journal.
     pub newest_day: Option<u32>,
-    /// Each group of which it holds anything.
+    /// A summary for each group that has entries in the journal.
     pub groups: Vec<JournalledGroup>,
-    /// What does not hold, in the order of the files.
+    /// The violations found, in file order.
     pub breaches: Vec<JournalBreach>,
-    /// Further ones, which are not told one by one.
+    /// Number of further violations that are not listed individually.
     pub more_breaches: u64,
-    /// Why it could not be read; `None` when it was.
+    /// The reason that the journal could not be read, or `None` if it was read.
     pub unreadable: Option<String>,
 }
 
-/// What a journal holds of a group.
+/// The entries of one Raft group in the audit journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalledGroup {
-    /// The group's number; 0 is the control group.
+    /// The group ID. The control group is 0.
     pub group: u32,
-    /// The first entry held.
+    /// Index of the group's first entry in the journal.
     pub first: u64,
-    /// The last one.
+    /// Index of the group's last entry in the journal.
     pub last: u64,
-    /// Entries that can be read between them, both included.
+    /// Number of readable entries from `first` to `last`, inclusive.
     pub entries: u64,
-    /// The first and the last entry behind those that neither journal nor log holds; `None` where the log goes on.
+    /// First and last index of the entries after `last` that are in neither the journal nor the
+    /// log. `None` if the log continues without a gap.
     pub gap: Option<(u64, u64)>,
 }
 
-/// Something in a journal that does not hold.
+/// An integrity violation in the audit journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalBreach {
-    /// The group's number, and the first and the last entry concerned; `None` where that cannot be told.
+    /// The group ID and the first and last affected index, or `None` if they cannot be determined.
     pub entries: Option<(u32, u64, u64)>,
-    /// What was seen.
+    /// Description of the problem.
     pub seen: &'static str,
-    /// Where it stands.
+    /// The file and byte offset of the problem.
     pub place: String,
 }
 
@@ -69,7 +73,7 @@ impl fmt::Display for JournalBreach {
     }
 }
 
-/// Reads the journal beside the log in `log`.
+/// Verifies the audit journal that belongs to the log directory `log`.
 pub(super) async fn prove(disk: Arc<dyn Disk>, log: &Path) -> JournalProof {
     match read_journal(disk, log).await {
         Ok(content) => proof_of(content),
@@ -106,10 +110,10 @@ fn proof_of(content: JournalContent) -> JournalProof {
 
 fn breach_of(problem: JournalProblem) -> JournalBreach {
     let seen = match problem.fault {
-        JournalFault::Checksum => "a record does not fit its checksum",
-        JournalFault::Chain => "the content does not fit the hash chain: it was altered",
-        JournalFault::Missing => "a segment between others is missing",
-        JournalFault::Unreadable => "the head of a segment is damaged, or a later version wrote it",
+        JournalFault::Checksum => "a record does not match its checksum",
+        JournalFault::Chain => "the content does not match the hash chain: it was altered",
+        JournalFault::Missing => "a segment is missing from the middle of the journal",
+        JournalFault::Unreadable => "a segment header is corrupt or was written by a newer version",
     };
     let entries = problem.entries;
     let place = problem.place;

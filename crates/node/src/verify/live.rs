@@ -1,7 +1,8 @@
-//! A node's own replica proven while it runs: its snapshot and log applied once more, off the lanes.
-//! Promise: one proof at a time on a node, in slices that leave the pool free between them; serving
-//! is not touched but for one cheap copy of the state.
-//! Not here: asking all nodes (`ask`).
+//! Verifies a replica on a running node by replaying its snapshot and log on the compute pool.
+//!
+//! A node runs one verification at a time, in slices that let other work use the pool in between.
+//! The only effect on serving is one cheap copy of the state. The `coordinator` module collects the
+//! results from all nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +24,15 @@ use super::survey::skip_word;
 use super::{Breach, hex, rules};
 use crate::cells::LocalCell;
 
-/// Bytes of entries in one slice: some thousand messages, which the pool applies within 50 ms.
+/// Size of the log entries in one slice, in bytes. This is a few thousand messages, which replay
+/// within 50 ms.
 const SLICE_BYTES: usize = 1 << 20;
-/// A replica that has not applied so far is waited for.
+/// How long to wait for a lagging replica to apply the log up to the comparison index.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
-/// Pause between two looks at it.
+/// Interval at which a lagging replica is polled.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// The proofs of one node, one at a time. Cheap to clone.
+/// Runs the verification jobs of one node, one at a time. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Proofs {
     job: Arc<Mutex<Option<Job>>>,
@@ -42,18 +44,19 @@ struct Job {
     _running: AbortOnDrop<()>,
 }
 
-/// What a proof reads.
+/// The resources that a verification uses.
 #[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) env: Env,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
-    /// A node that stops gives up what runs.
+    /// Cancels a running verification when the node stops.
     pub(crate) stop: Stop,
 }
 
 impl Proofs {
-    /// Begins the proof `id` of a cell up to `index`, or says how far it is.
+    /// Starts verification `id` of a cell at log index `index`, or returns its progress if it has
+    /// already started. Returns the `Busy` state if another verification is running.
     pub(crate) fn ask(
         &self,
         id: &str,
@@ -96,11 +99,11 @@ impl Proofs {
     }
 }
 
-/// Why a proof has no result.
+/// Reason that a verification did not pass.
 enum Ended {
-    /// Something does not hold.
+    /// A rule was violated.
     Broken(Breach),
-    /// It could not be made.
+    /// The verification could not be completed.
     Failed(String),
 }
 
@@ -114,17 +117,17 @@ fn failed(error: &impl std::fmt::Display) -> Ended {
     Ended::Failed(error.to_string())
 }
 
-/// One proof under way.
+/// A running verification.
 struct Proving {
     cell: Arc<LocalCell>,
     sources: Sources,
     log: GroupLog,
-    /// The index at which all replicas are compared.
+    /// The log index at which all replicas are compared.
     index: u64,
     told: Arc<Mutex<ReplicaProof>>,
 }
 
-/// A prover on its way through the log.
+/// A verifier and its position in the log.
 struct Course {
     prover: Box<Prover>,
     chain: Chain,
@@ -137,7 +140,7 @@ impl Proving {
         let stop = self.sources.stop.clone();
         let ended = tokio::select! {
             biased;
-            () = stop.stopped() => Err(Ended::Failed("the node stops".to_owned())),
+            () = stop.stopped() => Err(Ended::Failed("the node is shutting down".to_owned())),
             ended = self.prove() => ended,
         };
         let mut told = self.told.lock();
@@ -161,7 +164,7 @@ impl Proving {
         let live = frozen.meta().applied.0;
         let live_chain = frozen.meta().chain;
         let mut course = self.begin().await?;
-        // All replicas say what they had at one index.
+        // Report the hashes at the common index, so that the replicas can be compared.
         self.advance(&mut course, self.index).await?;
         self.tell(&mut course, |told, course| {
             told.log_chain = hex(&course.chain.0);
@@ -172,13 +175,13 @@ impl Proving {
             told.machine_chain = state.map(|chain| chain.to_string()).unwrap_or_default();
             told.state_hash = hex(&hash);
         });
-        // And what this replica serves is what its log makes.
+        // Then check that the live state of this replica matches the replayed log.
         self.advance(&mut course, live).await?;
         let made = course.prover.state().map(|cell| cell.state().meta().chain);
         let (ours, theirs) = (self.hash_of(&mut course).await?, self.hash(frozen).await);
         if made != Some(live_chain) || ours != theirs {
             let seen = format!(
-                "the log makes the state {}, and the replica serves {}",
+                "the replayed state has hash {}, but the replica's live state has {}",
                 hex(&ours),
                 hex(&theirs)
             );
@@ -188,7 +191,8 @@ impl Proving {
         ended.map(drop)
     }
 
-    /// A copy of the state that the replica serves, not older than the common index.
+    /// Returns a copy of the replica's live state once it has applied at least the comparison
+    /// index.
     async fn freeze(&self) -> Result<FrozenCell, Ended> {
         let until = Instant::now() + CATCH_UP_WITHIN;
         loop {
@@ -205,7 +209,7 @@ impl Proving {
             if Instant::now() >= until {
                 let applied = frozen.meta().applied;
                 return Err(Ended::Failed(format!(
-                    "the replica has applied {applied} and not {} within 10 s",
+                    "the replica has applied index {applied} and did not reach index {} within 10 s",
                     self.index
                 )));
             }
@@ -213,7 +217,8 @@ impl Proving {
         }
     }
 
-    /// A prover with the state of the snapshot, or of nothing where the log is whole.
+    /// Creates a verifier that starts from the snapshot, or from the empty state if the log is
+    /// complete.
     async fn begin(&self) -> Result<Course, Ended> {
         let group = GroupId(self.cell.id.0);
         let id = CellId(self.cell.id.0);
@@ -229,7 +234,7 @@ impl Proving {
         };
         let current = self.sources.snapshots.current(group).await;
         let current = current.map_err(|error| failed(&error))?;
-        let file = current.ok_or_else(|| Ended::Failed("its snapshot is gone".to_owned()))?;
+        let file = current.ok_or_else(|| Ended::Failed("the log was compacted, but the replica has no snapshot".to_owned()))?;
         let header = SnapshotMeta::decode(file.meta().clone()).map_err(|error| failed(&error))?;
         let mut chunks = Vec::new();
         let mut reader = file.reader();
@@ -244,7 +249,7 @@ impl Proving {
         let index = header.last_log_id.map_or(0, |id| id.index);
         if index > self.index {
             return Err(Ended::Failed(
-                "it has made a snapshot behind the index at which all are compared: ask again"
+                "the replica took a snapshot after the comparison index; run the verification again"
                     .to_owned(),
             ));
         }
@@ -256,7 +261,7 @@ impl Proving {
         })
     }
 
-    /// The entries that words in the log say are passed over.
+    /// Returns the log indexes that committed skip markers refer to.
     async fn skips(&self, first: u64) -> Result<BTreeSet<u64>, Ended> {
         let end = self.cell.group.committed() + 1;
         let mut skips = BTreeSet::new();
@@ -279,19 +284,20 @@ impl Proving {
         read.map_err(|error| failed(&error))
     }
 
-    /// Applies the log up to and with `index`, slice by slice.
+    /// Replays the log up to and including `index`, one slice at a time.
     async fn advance(&self, course: &mut Course, index: u64) -> Result<(), Ended> {
         while course.next <= index {
             let records = self.read(course.next, index + 1).await?;
             let Some(first) = records.first() else {
                 return Err(Ended::Failed(format!(
-                    "the log was purged meanwhile and lacks entry {}: ask again",
+                    "the log was compacted during verification and no longer has entry {}; run \
+                     the verification again",
                     course.next
                 )));
             };
             if first.index > course.next && course.next > 0 {
                 return Err(Ended::Failed(
-                    "the log was purged meanwhile: ask again".to_owned(),
+                    "the log was compacted during verification; run the verification again".to_owned(),
                 ));
             }
             let written: Vec<Option<Chain>> = records
@@ -335,11 +341,11 @@ impl Proving {
 
     async fn hash_of(&self, course: &mut Course) -> Result<[u8; 32], Ended> {
         let frozen = course.prover.state().map(domain::cell::Cell::freeze);
-        let frozen = frozen.ok_or_else(|| Ended::Failed("there is no cell".to_owned()))?;
+        let frozen = frozen.ok_or_else(|| Ended::Failed("the verifier has no cell state".to_owned()))?;
         Ok(self.hash(frozen).await)
     }
 
-    /// Hashes a state chunk by chunk, so that other work gets between.
+    /// Hashes a state one chunk at a time, so that other work can run in between.
     async fn hash(&self, frozen: FrozenCell) -> [u8; 32] {
         let mut hash = StateHash::new(frozen);
         loop {
@@ -357,7 +363,7 @@ impl Proving {
 }
 
 impl Course {
-    /// Stands in while the real one is on the pool.
+    /// Returns a placeholder to use while the real cursor is on the compute pool.
     fn idle() -> Self {
         Self {
             prover: Box::new(Prover::cell(CellId(0), None, Arc::default())),
@@ -378,7 +384,7 @@ fn take_all(
             .next(record.term, record.index, &record.payload);
         if written.is_some_and(|written| written != chain) {
             let seen =
-                format!("its content makes the chain {chain}, and its record says otherwise");
+                format!("the chain hash computed from the entry is {chain}, which differs from the stored one");
             return Err(Breach::new(record.index, rules::LOG_CHAIN, seen));
         }
         course.prover.take(record, chain)?;
@@ -388,7 +394,8 @@ fn take_all(
     Ok(())
 }
 
-/// The index at which every replica can say what it had: the furthest that any has applied.
+/// Returns the log index at which to compare the replicas, which is the highest one that any of
+/// them has applied.
 pub(crate) fn common(applied: impl IntoIterator<Item = u64>) -> LogIndex {
     LogIndex(applied.into_iter().max().unwrap_or(0))
 }

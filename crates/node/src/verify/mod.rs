@@ -1,6 +1,12 @@
-//! Proofs: a node's log and snapshots read once more, and every rule checked.
-//! Promise: nothing that is read is changed; the first thing that does not hold is named.
-//! Not here: the rules of a cell (`domain::cell::invariants`), the form of a log (`store`).
+//! Verifies a node's data by replaying its logs and snapshots and checking every invariant.
+//!
+//! Verification is read-only and reports the first violation that it finds. The `verifier` module
+//! replays the entries of one group. The `directory` module feeds it from an offline data
+//! directory, after a first pass by `survey`, and `live` feeds it from a running replica. The
+//! `coordinator` module collects the results of all replicas of a cell, and `journal` checks the
+//! audit journal.
+//!
+//! The cell invariants are in the `acd` crate, and the log format is in `storage`.
 
 pub(crate) mod ask;
 mod directory;
@@ -19,45 +25,45 @@ pub use directory::{DataDirectory, DirectoryProof, Replayed, VerifyError, verify
 pub use journal::{JournalBreach, JournalProof, JournalledGroup};
 pub use prover::{Prover, Tally};
 
-/// Names of the rules that are not the machine's own.
+/// Names of the rules that the verifier checks in addition to the state machine's invariants.
 mod rules {
-    pub(super) const LOG_CHAIN: &str = "the log chain c fits every record";
-    pub(super) const MACHINE_CHAIN: &str = "the machine chain h is that of the checkpoint";
-    pub(super) const READABLE: &str = "every entry can be read";
-    pub(super) const VERSION: &str = "no entry is newer than the machine version in force";
-    pub(super) const GOES_ON: &str = "the machine goes on";
+    pub(super) const LOG_CHAIN: &str = "every record matches the log chain";
+    pub(super) const MACHINE_CHAIN: &str = "the state machine chain matches the checkpoint";
+    pub(super) const READABLE: &str = "every entry can be decoded";
+    pub(super) const VERSION: &str = "no entry is newer than the active state machine version";
+    pub(super) const GOES_ON: &str = "the state machine does not panic";
     pub(super) const NO_GAP: &str = "the log has no gap";
-    pub(super) const BARRIER: &str = "a leader's start comes before all else in its term";
-    pub(super) const SERVED: &str = "what the replica serves is what its log makes";
-    pub(super) const SNAPSHOT: &str = "the snapshot is what the log makes";
+    pub(super) const BARRIER: &str = "each term begins with a leader start command";
+    pub(super) const SERVED: &str = "the replica's live state matches its replayed log";
+    pub(super) const SNAPSHOT: &str = "the snapshot matches the replayed log";
 }
 
-/// What does not hold.
+/// A violated rule and where it was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Breach {
-    /// The entry at which it shows.
+    /// Index of the log entry at which the violation was detected.
     pub index: u64,
-    /// The rule, by its name.
+    /// Name of the violated rule.
     pub rule: String,
-    /// What was seen.
+    /// Description of what was observed.
     pub seen: String,
-    /// Where the entry stands, if that is known.
+    /// The entry's file and byte offset, if known.
     pub place: Option<String>,
-    /// Whom it is about, where a rule of a cell does not hold.
+    /// The affected entity, if a cell invariant was violated.
     pub about: Option<Box<About>>,
 }
 
-/// Whom a rule of a cell is about.
+/// The entity that a violated cell invariant refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct About {
     /// The conversation, agent or queue, or the cell as a whole.
     pub who: String,
-    /// The last entries that touched them, oldest first.
+    /// The most recent log entries that affected the entity, oldest first.
     pub before: Vec<String>,
 }
 
 impl Breach {
-    /// The last entries that touched whom it is about, oldest first.
+    /// Returns the most recent log entries that affected the violation's subject, oldest first.
     #[must_use]
     pub fn before(&self) -> &[String] {
         self.about.as_ref().map_or(&[], |about| &about.before)
@@ -84,42 +90,44 @@ impl fmt::Display for Breach {
     }
 }
 
-/// What the proof of one group found.
+/// Result of verifying one Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupProof {
-    /// The group's number; 0 is the control group.
+    /// The group ID. The control group is 0.
     pub group: u32,
-    /// The first entry that was applied again.
+    /// Index of the first replayed entry.
     pub first: u64,
-    /// The last one.
+    /// Index of the last replayed entry.
     pub last: u64,
-    /// Entries applied again.
+    /// Number of replayed entries.
     pub entries: u64,
-    /// Entries behind the last that is known to be committed: their chain alone was checked.
+    /// Number of entries after the last known commit index. Only their hash chain was checked.
     pub uncommitted: u64,
-    /// The snapshot from which it began; `None` for the empty state.
+    /// Index of the snapshot that the replay started from, or `None` if it started from the empty
+    /// state.
     pub from_snapshot: Option<u64>,
-    /// Entries that were passed over, as operators have said.
+    /// Indexes of the entries that operators marked to be skipped.
     pub skipped: Vec<u64>,
-    /// Checkpoints that were compared.
+    /// Number of checkpoints that were compared.
     pub checkpoints: u64,
-    /// Conversations in the last state.
+    /// Number of conversations in the final state.
     pub conversations: u64,
-    /// Messages stored by the entries.
+    /// Number of messages that the replayed entries stored.
     pub messages: u64,
-    /// The wall clock of the first entry that carries one, Unix milliseconds; 0 for none.
+    /// Wall-clock time of the first entry that has one, in Unix milliseconds, or 0 if none does.
     pub first_wall_ms: u64,
-    /// The wall clock of the last one.
+    /// Wall-clock time of the last entry that has one, in Unix milliseconds.
     pub last_wall_ms: u64,
-    /// The log's chain at the last entry, in hexadecimal.
+    /// The log chain hash at the last replayed entry, in hexadecimal.
     pub log_chain: String,
-    /// The machine's chain there, in hexadecimal; empty for the control group.
+    /// The state machine chain hash at the last replayed entry, in hexadecimal. Empty for the
+    /// control group.
     pub machine_chain: String,
-    /// A hash of the whole last state, in hexadecimal; empty for the control group.
+    /// Hash of the entire final state, in hexadecimal. Empty for the control group.
     pub state_hash: String,
-    /// How long applying again took, in milliseconds.
+    /// Duration of the replay, in milliseconds.
     pub took_ms: u64,
-    /// The first thing that does not hold.
+    /// The first violation found, if any.
     pub breach: Option<Breach>,
 }
 

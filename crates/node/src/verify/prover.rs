@@ -1,7 +1,10 @@
-//! One group's entries applied once more by the pure machine, every rule checked on the way.
-//! Promise: the first thing that does not hold is named with its index, its rule and what was seen;
-//! memory is that of the state, whatever the length of the log.
-//! Not here: where entries come from (`directory`, `live`), whether records fit their chain.
+//! Replays one Raft group's entries on its deterministic state machine and checks every rule.
+//!
+//! The first violation is reported with its log index, its rule and what was observed. Memory use
+//! depends on the size of the state, not on the length of the log.
+//!
+//! The `directory` and `live` modules supply the entries and check them against the log's hash
+//! chain.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,41 +23,44 @@ use wire::cell::Applier;
 
 use super::{About, Breach, rules};
 
-/// Entries whose chains are remembered for a checkpoint that names one of them: as many as a replica
-/// remembers.
+/// Number of recent entries whose chain hashes are kept for comparison with later checkpoints. A
+/// replica keeps the same number.
 const MARKS_MAX: usize = 16_384;
-/// The whole state is looked at after so many entries, or four times as many as it has conversations:
-/// so a look costs each entry as much as four conversations do.
+/// Minimum number of entries between invariant checks of the whole state. The interval is at least
+/// four times the number of conversations, which bounds the amortized cost per entry.
 const SWEEP_ENTRIES: u64 = 10_000;
 
-/// What a machine did so far.
+/// Counters for a replay in progress.
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
-    /// Entries taken, those without a command included.
+    /// Number of entries processed, including those without a command.
     pub entries: u64,
-    /// Commands among them that were not passed over.
+    /// Number of commands applied, excluding skipped ones.
     pub commands: u64,
-    /// Messages that were stored.
+    /// Number of messages stored.
     pub messages: u64,
-    /// Checkpoints that could be compared.
+    /// Number of checkpoints that could be compared.
     pub checkpoints: u64,
-    /// The first leader's wall clock that an entry names, milliseconds since 1970; 0 for none.
+    /// The leader's wall-clock time in the first entry that has one, in Unix milliseconds, or 0 if
+    /// none does.
     pub first_wall_ms: u64,
-    /// The last one.
+    /// The leader's wall-clock time in the last entry that has one, in Unix milliseconds.
     pub last_wall_ms: u64,
-    /// By how much leaders that began after a restart of all voters have moved cell time, by their wall clocks.
+    /// Total milliseconds by which new leaders advanced cell time, based on their wall clocks,
+    /// after all voters had restarted.
     pub moved_ms: u64,
 }
 
-/// Hears what an entry of a cell did, and to which state it led.
+/// Callback that receives the resulting cell state, the entry and its outcome for each replayed
+/// cell entry.
 pub type Hear<'h> = &'h mut (dyn FnMut(&Cell, &Entry, &Applied) + Send);
 
-/// The machine of one group under proof.
+/// Replays and checks the entries of one Raft group.
 pub struct Prover {
     machine: Machine,
     skips: Arc<BTreeSet<u64>>,
     applied: Option<u64>,
-    /// What it did so far.
+    /// Counters for the entries replayed so far.
     pub tally: Tally,
 }
 
@@ -64,7 +70,8 @@ enum Machine {
 }
 
 impl Prover {
-    /// A cell from the state of a snapshot and the chain of its log there, or from nothing.
+    /// Creates a verifier for a cell. `from` is a snapshot's state, log index and log chain hash,
+    /// or `None` to start from the empty state.
     pub fn cell(
         id: CellId,
         from: Option<(Cell, u64, Option<Chain>)>,
@@ -76,7 +83,7 @@ impl Prover {
             Some((cell, applied, chain)) => {
                 let mut prover = CellProver::new(cell);
                 if let Some(chain) = chain {
-                    // A word of the voters may be about the very entry that the snapshot ends with.
+                    // A later checkpoint may refer to the snapshot's last entry.
                     prover.mark(applied, chain);
                 }
                 prover
@@ -90,7 +97,8 @@ impl Prover {
         }
     }
 
-    /// The control machine from the state of a snapshot, or from nothing.
+    /// Creates a verifier for the control group. `from` is a snapshot's state and log index, or
+    /// `None` to start from the empty state.
     pub fn control(from: Option<(Control, u64)>, skips: Arc<BTreeSet<u64>>) -> Self {
         let applied = from.as_ref().map(|(_, applied)| *applied);
         let control = from.map_or_else(Control::new, |(control, _)| control);
@@ -102,12 +110,13 @@ impl Prover {
         }
     }
 
-    /// The last entry taken, or the one that the snapshot holds.
+    /// Returns the index of the last processed entry, or the snapshot's index if none has been
+    /// processed.
     pub fn applied(&self) -> Option<u64> {
         self.applied
     }
 
-    /// The cell, if this is one.
+    /// Returns the replayed cell, or `None` for the control group.
     pub fn state(&self) -> Option<&Cell> {
         match &self.machine {
             Machine::Cell(prover) => Some(&prover.cell),
@@ -115,7 +124,7 @@ impl Prover {
         }
     }
 
-    /// The control machine, if this is it.
+    /// Returns the replayed control state, or `None` for a cell.
     pub fn control_state(&self) -> Option<&Control> {
         match &self.machine {
             Machine::Cell(_) => None,
@@ -123,7 +132,7 @@ impl Prover {
         }
     }
 
-    /// The last entries of a cell that touched somebody, oldest first.
+    /// Returns the most recent cell entries that affected an entity, oldest first.
     pub fn recent(&self, about: &invariants::About) -> Vec<String> {
         match &self.machine {
             Machine::Cell(prover) => prover.watch.recent(about),
@@ -131,18 +140,18 @@ impl Prover {
         }
     }
 
-    /// Takes the next committed entry; those that the snapshot holds are passed by.
+    /// Replays the next committed entry. Entries that the snapshot already covers are ignored.
     ///
     /// # Errors
-    /// The first rule that does not hold, and where.
+    /// Returns the first violation and its location.
     pub fn take(&mut self, record: &Record, chain: Chain) -> Result<(), Breach> {
         self.take_hearing(record, chain, &mut |_, _, _| {})
     }
 
-    /// The same; what each entry of a cell did is given to `hear`.
+    /// Like `replay`, but also calls `observer` with the result of each cell entry.
     ///
     /// # Errors
-    /// As `take`.
+    /// See `replay`.
     pub fn take_hearing(
         &mut self,
         record: &Record,
@@ -176,10 +185,11 @@ impl Prover {
         }
     }
 
-    /// Looks at the whole state, unless nothing was applied since the last look.
+    /// Checks the invariants on the whole state, unless it has not changed since the last such
+    /// check.
     ///
     /// # Errors
-    /// The first rule that does not hold in it.
+    /// Returns the first violation in the state.
     pub fn finish(&mut self) -> Result<(), Breach> {
         let applied = self.applied.unwrap_or(0);
         match &mut self.machine {
@@ -196,7 +206,7 @@ fn take_control(control: &mut Control, index: u64, command: &[u8]) -> Result<(),
     let applied = catch_unwind(AssertUnwindSafe(|| control.apply(LogIndex(index), &entry)));
     match applied {
         Ok(_) => Ok(()),
-        Err(_) => Err(Breach::new(index, rules::GOES_ON, "the machine panicked")),
+        Err(_) => Err(Breach::new(index, rules::GOES_ON, "the state machine panicked")),
     }
 }
 
@@ -206,9 +216,9 @@ struct CellProver {
     watch: Watch,
     marks: VecDeque<Mark>,
     since_sweep: u64,
-    /// The whole state was looked at, and nothing was applied since.
+    /// True if the whole state was checked and no entry has been applied since.
     is_swept: bool,
-    /// The term of the last command, once there was one.
+    /// The term of the most recent command, if there was one.
     term: Option<u64>,
 }
 
@@ -239,7 +249,7 @@ impl CellProver {
             .map_err(|error| Breach::new(index, rules::VERSION, error.to_string()))?;
         let begins = self.term.replace(term).is_some_and(|last| last < term);
         if begins && !matches!(entry.command, Command::LeaderStarted(_)) {
-            let seen = format!("the first command of term {term} is another");
+            let seen = format!("the first command of term {term} is not a leader start");
             return Err(Breach::new(index, rules::BARRIER, seen));
         }
         if let Command::Checkpoint(mark) = &entry.command {
@@ -255,7 +265,7 @@ impl CellProver {
         Ok(())
     }
 
-    /// Remembers what this replay has at an index, for words about it that come later.
+    /// Records the chain hashes at a log index for comparison with later checkpoints.
     fn mark(&mut self, index: u64, chain: Chain) {
         if self.marks.len() == MARKS_MAX {
             self.marks.pop_front();
@@ -279,7 +289,7 @@ impl CellProver {
             applier.apply(cell, LogIndex(index), entry)
         }));
         let applied = applied
-            .map_err(|_| Breach::new(index, rules::GOES_ON, "the machine panicked in evolve"))?;
+            .map_err(|_| Breach::new(index, rules::GOES_ON, "the state machine panicked while applying the entry"))?;
         hear(&self.cell, entry, &applied);
         let items = applied.events.iter().filter_map(|event| match event {
             Event::ItemAdded { item, .. } => item.message(),
@@ -301,7 +311,8 @@ impl CellProver {
         checked.map_err(|violation| self.broken(index, &violation))
     }
 
-    /// Compares what a majority had with what this replay has; whether it still knows that.
+    /// Compares a checkpoint, which holds the hashes that a majority reported, with this replay.
+    /// Returns false if the replay has no hashes for that index.
     fn compare(&self, at: u64, theirs: &Mark) -> Result<bool, Breach> {
         let found = self
             .marks
@@ -310,12 +321,12 @@ impl CellProver {
             return Ok(false);
         };
         if ours.log != theirs.log {
-            let seen = differs("log chain c", theirs.index, (ours.log, theirs.log));
+            let seen = differs("log chain", theirs.index, (ours.log, theirs.log));
             return Err(Breach::new(at, rules::LOG_CHAIN, seen));
         }
         if ours.machine != theirs.machine {
             let both = (ours.machine, theirs.machine);
-            let seen = differs("machine chain h", theirs.index, both);
+            let seen = differs("state machine chain", theirs.index, both);
             return Err(Breach::new(at, rules::MACHINE_CHAIN, seen));
         }
         Ok(true)
@@ -343,5 +354,5 @@ impl CellProver {
 }
 
 fn differs(what: &str, at: LogIndex, (ours, theirs): (Digest, Digest)) -> String {
-    format!("the {what} at entry {at} is {ours} here, and the checkpoint says {theirs}")
+    format!("the {what} at entry {at} is {ours} in this replay, but the checkpoint has {theirs}")
 }

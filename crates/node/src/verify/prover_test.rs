@@ -1,4 +1,4 @@
-//! One machine under proof, entry by entry.
+//! Tests that feed individual entries to the verifier.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ fn record(index: u64, command: Command) -> Record {
     }
 }
 
-/// A snapshot that ends with entry 1, and what its machine had there.
+/// Returns a snapshot at index 1 and its state machine chain hash.
 fn snapshot() -> (Cell, Digest) {
     let mut cell = Cell::new(CellId(1));
     let raise = entry(1, Command::RaiseVersion(CHAIN_SINCE));
@@ -59,7 +59,7 @@ fn word(machine: Digest) -> Record {
 }
 
 #[test]
-fn a_word_about_the_entry_that_a_snapshot_ends_with_is_compared_with_the_snapshot() {
+fn checkpoint_at_the_snapshot_index_is_compared_with_the_snapshot() {
     let (cell, machine) = snapshot();
     let mut prover = Prover::cell(
         CellId(1),
@@ -75,7 +75,7 @@ fn a_word_about_the_entry_that_a_snapshot_ends_with_is_compared_with_the_snapsho
 }
 
 #[test]
-fn a_word_about_what_this_replay_does_not_know_counts_as_no_proof() {
+fn checkpoint_at_an_unknown_index_is_not_counted() {
     let (cell, _) = snapshot();
     let mut prover = Prover::cell(CellId(1), Some((cell, 1, None)), Arc::default());
     prover.take(&word(Digest([9; 16])), LOG).unwrap();
@@ -83,7 +83,7 @@ fn a_word_about_what_this_replay_does_not_know_counts_as_no_proof() {
 }
 
 #[test]
-fn a_term_that_does_not_begin_with_its_leaders_start_is_found() {
+fn term_without_a_leader_start_is_a_violation() {
     let of_term = |index, term, command| Record {
         term,
         ..record(index, command)

@@ -1,7 +1,9 @@
-//! The first reading of a log: its chain, what was cut off, what is committed, what is passed over.
-//! Promise: the chain is recomputed over every record, those that were cut off later included; memory
-//! is bounded by the number of cuts, not of entries.
-//! Not here: what entries mean (`prover`).
+//! The first pass over a log: checks its hash chain and finds the truncations, the commit index and
+//! the skip markers.
+//!
+//! The chain is recomputed over every record, including those that were later truncated. Memory use
+//! grows with the number of truncations, not of entries. The `verifier` module interprets the
+//! entries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,39 +14,41 @@ use store::{Chain, Found, FoundAt, Record};
 
 use super::{Breach, rules};
 
-/// Chains remembered for a cut: what is cut off was not committed, and a leader has at most some
-/// thousands of such entries. 24 bytes each: 1.5 MiB a group.
+/// Number of recent chain hashes kept for handling a truncation. Only uncommitted entries are
+/// truncated, and a leader has at most a few thousand of those. At 24 bytes each, they take 1.5 MiB
+/// per group.
 const CHAINS_MAX: usize = 65_536;
-/// The first byte of an entry's body that says that another entry is passed over.
+/// The first byte of an encoded entry body that is a skip marker.
 const TAG_SKIP: u8 = 0x1a;
 
-/// What the first reading found of one group.
+/// Results of the first pass for one Raft group.
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// Whether the log does not reach back to its beginning, so that not everything can be applied again.
+    /// True if the log was compacted, so that it cannot be replayed from the beginning.
     pub(crate) is_cut_short: bool,
-    /// The last entry known to be committed.
+    /// The highest index that is known to be committed.
     pub(crate) committed: Option<u64>,
-    /// The last entry.
+    /// Index of the last entry.
     pub(crate) last: Option<u64>,
-    /// Words that entries are passed over: the index of the word, and of the entry.
+    /// Skip markers: maps the index of each marker to the index of the entry that it skips.
     words: BTreeMap<u64, u64>,
-    /// Cuts: after how many things of this group, and the last entry that each kept.
+    /// For each truncation, its position among this group's log records and the last index that it
+    /// kept.
     cuts: Vec<(u64, Option<u64>)>,
-    /// Things read.
+    /// Number of this group's log records read so far.
     read: u64,
     known: bool,
     tail: Chain,
     chains: VecDeque<(u64, Chain)>,
-    /// The chain at the index of the group's snapshot, if the log has it.
+    /// The chain hash at the index of the group's snapshot, if the log covers it.
     pub(crate) at_snapshot: Option<Chain>,
-    /// The chain at the last committed entry.
+    /// The chain hash at the last committed entry.
     pub(crate) at_committed: Option<Chain>,
     pub(crate) breach: Option<Breach>,
 }
 
 impl Survey {
-    /// Takes the next thing; `snapshot` is the index of the group's snapshot.
+    /// Processes the group's next log record. `snapshot` is the index of the group's snapshot.
     pub(crate) fn take(
         &mut self,
         found: Found,
@@ -64,7 +68,7 @@ impl Survey {
                 if Some(upto.index) == snapshot {
                     self.at_snapshot.get_or_insert(chain);
                 }
-                // A snapshot from the leader: the log begins anew behind it.
+                // The replica installed a snapshot from the leader, and the log restarts after it.
                 if self.last.is_none_or(|last| last < upto.index) {
                     self.is_cut_short = true;
                     self.begin_at(upto.index, chain);
@@ -109,11 +113,11 @@ impl Survey {
             let (rule, seen) = match follows {
                 true => (
                     rules::LOG_CHAIN,
-                    format!("its record says {written}, and its content makes it {chain}"),
+                    format!("the stored chain hash is {written}, but the content hashes to {chain}"),
                 ),
                 false => (
                     rules::NO_GAP,
-                    format!("it follows entry {}", self.last.unwrap_or(0)),
+                    format!("the previous entry has index {}", self.last.unwrap_or(0)),
                 ),
             };
             let at = place();
@@ -122,7 +126,8 @@ impl Survey {
                 ..Breach::new(index, rule, seen)
             });
         }
-        // One altered record is named once: those behind it were chained to what it had been.
+        // Continue from the stored hash, so that an altered record is reported only once. Later
+        // records were chained to its original content.
         self.tail = written;
         self.last = Some(index);
         if self.chains.len() == CHAINS_MAX {
@@ -145,7 +150,8 @@ impl Survey {
         {
             self.chains.pop_back();
         }
-        // It may lie before all that was read: a log that was carried along is cut to its beginning.
+        // The kept index may precede everything read so far, because a log that was copied into a
+        // newer segment is first truncated to its start.
         if let Some(kept) = kept.filter(|_| self.chains.is_empty()) {
             self.chains.push_back(kept);
         }
@@ -153,7 +159,7 @@ impl Survey {
         self.last = keep;
     }
 
-    /// Ends the reading: what stands in the log for good.
+    /// Finishes the first pass and returns a filter that selects the committed entries.
     pub(crate) fn finish(&mut self) -> Standing {
         let committed = self.committed.min(self.last);
         let found = self
@@ -167,7 +173,7 @@ impl Survey {
             .iter()
             .filter(|(word, _)| Some(**word) <= committed);
         let skips: BTreeSet<u64> = words.map(|(_, entry)| *entry).collect();
-        // From the end: the lowest entry that any later cut keeps.
+        // Working backward, compute the lowest index that any later truncation keeps.
         let mut least = None;
         let mut cuts: Vec<(u64, Option<u64>)> = Vec::with_capacity(self.cuts.len());
         for (at, keep) in self.cuts.iter().rev() {
@@ -186,19 +192,21 @@ impl Survey {
     }
 }
 
-/// Which entries stand in a log for good, for the second reading.
+/// Selects, during the second pass, the entries that are committed and were never truncated.
 #[derive(Default)]
 pub(crate) struct Standing {
     pub(crate) committed: Option<u64>,
     pub(crate) last: Option<u64>,
     pub(crate) skips: BTreeSet<u64>,
-    /// After how many things, and the lowest entry that this cut and all later ones keep.
+    /// For each truncation, its position among the log records and the lowest index that it or any
+    /// later one keeps.
     cuts: Vec<(u64, Option<u64>)>,
     read: u64,
 }
 
 impl Standing {
-    /// Whether the next thing, an entry at `index`, is there for good.
+    /// Advances past the next log record and returns true if it is a committed entry that was never
+    /// truncated. Call this for every record, with `None` for those that are not entries.
     pub(crate) fn stands(&mut self, index: Option<u64>) -> bool {
         self.read += 1;
         let Some(index) = index else { return false };
@@ -211,7 +219,7 @@ impl Standing {
     }
 }
 
-/// The entry that a body says is passed over, if it says so.
+/// Returns the index of the entry to skip if `body` is a skip marker.
 pub(super) fn skip_word(body: &Bytes) -> Option<u64> {
     if body.first() != Some(&TAG_SKIP) {
         return None;
@@ -226,7 +234,7 @@ pub(super) fn skip_word(body: &Bytes) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// A log in the making: what a segment would hold.
+    /// Builds a sequence of log records as a segment would contain them.
     #[derive(Default)]
     struct Made {
         found: Vec<Found>,
@@ -276,7 +284,7 @@ mod tests {
             survey
         }
 
-        /// The payloads that stand for good.
+        /// Returns the payloads of the committed entries that were not truncated.
         fn standing(&self) -> Vec<Bytes> {
             let mut standing = self.surveyed().finish();
             let stand = self.found.iter().filter_map(|found| match found {
@@ -293,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_off_and_what_is_not_committed_does_not_stand() {
+    fn truncated_and_uncommitted_entries_are_filtered_out() {
         let mut made = Made::default();
         made.entry(1, b"one");
         made.entry(1, b"lost");
@@ -307,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_carried_along_is_read_where_the_older_segments_have_gone() {
+    fn log_copied_into_a_newer_segment_is_read_without_the_older_segments() {
         let mut made = Made::default();
         for _ in 0..3 {
             made.entry(1, b"carried");
@@ -337,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_record_that_does_not_fit_the_chain_is_named_and_no_other() {
+    fn only_the_first_chain_mismatch_is_reported() {
         let mut made = Made::default();
         for _ in 0..4 {
             made.entry(1, b"as it was");
@@ -345,14 +353,14 @@ mod tests {
         if let Found::Entry { record, .. } = &mut made.found[1] {
             record.payload = Bytes::from_static(b"as it is");
         }
-        let breach = made.surveyed().breach.expect("it is seen");
+        let breach = made.surveyed().breach.expect("the altered record should be detected");
         assert_eq!((breach.index, breach.rule.as_str()), (2, rules::LOG_CHAIN));
         assert_eq!(breach.place.as_deref(), Some("file segment, byte 8"));
     }
 
     #[test]
-    fn a_word_to_skip_counts_once_it_is_committed() {
-        // An encoded `EntryBody` that says to skip entry 1.
+    fn skip_marker_takes_effect_only_once_committed() {
+        // An encoded `EntryBody` with a skip marker for entry 1.
         const WORD: &[u8] = &[0x1a, 2, 8, 1];
         let mut made = Made::default();
         made.entry(1, b"poison");

@@ -1,4 +1,4 @@
-//! Claims about proofs: of a directory, whole and altered, and of replicas that run.
+//! Tests for verification of intact and altered data directories and of running replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -28,10 +28,10 @@ use crate::dev::talk_test::{WAIT, client_of, opened};
 use crate::dev::{Dev, DevOptions, dev};
 use crate::doors::link;
 
-/// A text that occurs once in a log.
+/// A message text that occurs exactly once in the log.
 const MARKED: &str = "the parcel is in Leipzig";
 
-/// Three sites on one disk, on which something was said for more than a minute.
+/// Starts three sites on one disk and runs a conversation for more than a minute.
 async fn talked(env: &Env) -> (Dev, String) {
     let options = DevOptions {
         port: 0,
@@ -39,7 +39,7 @@ async fn talked(env: &Env) -> (Dev, String) {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
-    timeout(WAIT, dev.ready()).await.expect("it forms");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     chained(&dev).await;
     let client = client_of(env, &dev.api_addresses());
     let id = opened(&client).await;
@@ -71,7 +71,7 @@ async fn proven(disk: &Arc<MemoryDisk>, site: &str) -> Vec<GroupProof> {
     verify_directory(disk, &dir).await.unwrap().groups
 }
 
-/// Messages that were stored, as those hear who have a directory applied once more.
+/// Replays a site's data directory and returns the number of messages that the observer sees.
 async fn heard(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     let disk: Arc<dyn Disk> = disk.clone();
     let dir = Path::new("/data").join(site);
@@ -86,15 +86,15 @@ async fn heard(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     let directory = DataDirectory::open(disk, &dir).await.unwrap();
     let cells = directory.cells().into_keys().collect();
     let replayed = directory.replay(&cells, &mut hear).await.unwrap();
-    let control = replayed.control.expect("every node follows it");
-    let node = replayed.node.expect("a directory says whose it is");
+    let control = replayed.control.expect("every node should have the control state");
+    let node = replayed.node.expect("the directory should have a node identity");
     assert_eq!(control.parts().nodes[&node].site.as_str(), site);
     assert_eq!(control.parts().cells.len() + 1, replayed.groups.len());
     messages
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_good_directory_is_proven_and_not_a_byte_of_it_changes() {
+async fn intact_directory_passes_and_is_not_modified() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 41);
     let (dev, _) = talked(&env).await;
@@ -103,7 +103,7 @@ async fn a_good_directory_is_proven_and_not_a_byte_of_it_changes() {
     let mut hashes = Vec::new();
     for site in ["sha", "fra", "iad"] {
         let proofs = proven(&disk, site).await;
-        assert_eq!(proofs.len(), 2, "the control group and the cell");
+        assert_eq!(proofs.len(), 2, "expected the control group and one cell");
         for proof in &proofs {
             assert_eq!(proof.breach, None);
             assert!(
@@ -124,11 +124,11 @@ async fn a_good_directory_is_proven_and_not_a_byte_of_it_changes() {
             .all(|(other, theirs)| last != other || hash == theirs)
     };
     assert!(hashes.iter().all(same), "{hashes:?}");
-    assert!(contents(&disk) == before, "something was written");
+    assert!(contents(&disk) == before, "verification modified the directory");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_directory_has_is_known_before_and_no_cell_is_applied_that_is_not_asked_for() {
+async fn entry_ranges_are_known_before_replay_and_only_selected_cells_are_replayed() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 43);
     let (dev, _) = talked(&env).await;
@@ -145,10 +145,10 @@ async fn what_a_directory_has_is_known_before_and_no_cell_is_applied_that_is_not
     let replayed = replayed.unwrap();
     assert_eq!(heard, 0);
     assert!(replayed.control.is_some());
-    assert_eq!(replayed.groups.len(), 1, "the control group");
+    assert_eq!(replayed.groups.len(), 1, "expected only the control group");
 }
 
-/// Where a text stands in a log's first segment that holds it.
+/// Returns the first log segment that contains `text`, and the byte offset of the text in it.
 fn find(disk: &MemoryDisk, site: &str, text: &str) -> (PathBuf, usize) {
     let log = Path::new("/data").join(site).join("log");
     let mut files = disk.paths();
@@ -161,15 +161,15 @@ fn find(disk: &MemoryDisk, site: &str, text: &str) -> (PathBuf, usize) {
             .position(|window| window == text.as_bytes())?;
         Some((path, at))
     });
-    found.expect("it was written")
+    found.expect("the text should be in the log")
 }
 
-/// Alters a byte of a record and gives the record the checksum that fits.
+/// Flips one bit of a record and updates its checksum to match. Returns the record's log index.
 fn rewrite(disk: &MemoryDisk, (path, at): &(PathBuf, usize)) -> u64 {
     let content = disk.content(path).unwrap();
     let word = |at: usize| u32::from_le_bytes(content[at..at + 4].try_into().unwrap());
     let salt = word(12);
-    // The head of the record before the text: kind 3 and the mark of every frame.
+    // Find the record header before the text by its kind (3) and the frame magic bytes.
     let is_head = |start: &usize| content[start + 9..start + 12] == [3, 0x7f, 0xa4];
     let start = (0..*at).step_by(8).rev().find(is_head).unwrap();
     let length = word(start + 4) as usize;
@@ -183,7 +183,7 @@ fn rewrite(disk: &MemoryDisk, (path, at): &(PathBuf, usize)) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_altered_entry_with_a_fitting_checksum_is_named() {
+async fn altered_entry_with_a_valid_checksum_is_reported() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 42);
     let (dev, _) = talked(&env).await;
@@ -191,7 +191,7 @@ async fn an_altered_entry_with_a_fitting_checksum_is_named() {
     let place = find(&disk, "fra", MARKED);
     let index = rewrite(&disk, &place);
     let proofs = proven(&disk, "fra").await;
-    let breach = proofs[1].breach.clone().expect("it is seen");
+    let breach = proofs[1].breach.clone().expect("the altered entry should be detected");
     assert_eq!(
         (breach.index, breach.rule.as_str()),
         (index, rules::LOG_CHAIN)
@@ -201,11 +201,11 @@ async fn an_altered_entry_with_a_fitting_checksum_is_named() {
         breach.place.as_ref().unwrap().starts_with(&file),
         "{breach}"
     );
-    assert_eq!(proofs[0].breach, None, "the control group is untouched");
+    assert_eq!(proofs[0].breach, None, "the control group should be unaffected");
     assert_eq!(proven(&disk, "sha").await[1].breach, None);
 }
 
-/// Gives a node a snapshot of the control group that ends with an entry of its log.
+/// Writes a control group snapshot at log index `index` into a site's data directory.
 async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Control)) {
     let dir = Path::new("/data").join(site).join("snapshots");
     let snapshots = SnapshotStore::open(env, &dir).await.unwrap();
@@ -226,7 +226,7 @@ async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Con
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_snapshot_that_the_log_does_not_make_is_found() {
+async fn control_snapshot_that_differs_from_the_log_is_reported() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 45);
     let options = DevOptions {
@@ -235,7 +235,7 @@ async fn a_control_snapshot_that_the_log_does_not_make_is_found() {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
-    timeout(WAIT, dev.ready()).await.expect("it forms");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     dev.shutdown().await;
     let whole = verify_directory(disk.clone(), Path::new("/data/fra")).await;
     let whole = whole.unwrap();
@@ -246,7 +246,7 @@ async fn a_control_snapshot_that_the_log_does_not_make_is_found() {
     parts.cluster.as_mut().unwrap().name.push_str(" of others");
     snapshot_of_control(&env, "fra", (index, &Control::from_parts(parts))).await;
     let proofs = proven(&disk, "fra").await;
-    let breach = proofs[0].breach.clone().expect("it is seen");
+    let breach = proofs[0].breach.clone().expect("the altered snapshot should be detected");
     assert_eq!(
         (breach.index, breach.rule.as_str()),
         (index, rules::SNAPSHOT)
@@ -254,7 +254,7 @@ async fn a_control_snapshot_that_the_log_does_not_make_is_found() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_in_use_or_without_a_log_is_refused() {
+async fn directory_in_use_or_without_a_log_is_refused() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 43);
     let options = DevOptions {
@@ -263,7 +263,7 @@ async fn a_directory_in_use_or_without_a_log_is_refused() {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
-    timeout(WAIT, dev.ready()).await.expect("it forms");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     let refused = verify_directory(disk.clone(), Path::new("/data/sha")).await;
     assert!(refused.unwrap_err().to_string().contains("in use"));
     dev.shutdown().await;
@@ -271,7 +271,7 @@ async fn a_directory_in_use_or_without_a_log_is_refused() {
     assert!(refused.is_err());
 }
 
-/// Asks until no proof runs any more.
+/// Polls a verification until it has finished on every replica.
 async fn asked(env: &Env, dev: &Dev, proof: &str) -> Vec<ReplicaProof> {
     let api = dev.nodes()[0].addresses().api.to_string();
     let channel = link::connect(env.network.clone(), api, None).await.unwrap();
@@ -297,7 +297,7 @@ async fn asked(env: &Env, dev: &Dev, proof: &str) -> Vec<ReplicaProof> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replicas_that_run_are_proven_and_compared_and_one_that_differs_is_named() {
+async fn live_verification_compares_replicas_and_reports_the_diverged_one() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 44);
     let (dev, _) = talked(&env).await;
@@ -324,7 +324,7 @@ async fn replicas_that_run_are_proven_and_compared_and_one_that_differs_is_named
         };
         assert_eq!(proof.state(), wanted, "{proof:?}");
     }
-    // A proof from the snapshot, once the log before it is gone.
+    // Verify from a snapshot, after the log before it has been compacted.
     for at in [0, 2] {
         cell(&dev, at).group.snapshot().await.unwrap();
     }

@@ -1,6 +1,7 @@
-//! The handle of a group whose machine is known.
-//! Promise: a proposal is answered with what that machine replied.
-//! Not here: everything else, which is the same for all machines (`super`).
+//! A typed handle to a running group.
+//!
+//! The handle restores the state machine's reply type for proposals and delegates everything else
+//! to `RunningGroup`.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -16,7 +17,7 @@ use tokio::sync::watch;
 
 use super::RunningGroup;
 
-/// A group on this node, whose machine is `M`. Cheap to clone.
+/// A handle to a group on this node whose state machine is `M`. Cheap to clone.
 pub struct GroupHandle<M> {
     running: Arc<RunningGroup>,
     machine: PhantomData<fn() -> M>,
@@ -62,7 +63,7 @@ impl<M: Machine> Group<M::Reply> for GroupHandle<M> {
         let reply = committed.reply.downcast();
         Ok(Committed {
             index: committed.index,
-            reply: *reply.expect("the group was started with this machine"),
+            reply: *reply.expect("the group was started with this state machine type"),
         })
     }
 

@@ -1,6 +1,8 @@
-//! Who could take a group over now.
-//! Promise: judged by time, not by entries: how many are under way says how much there is to do, not who is late.
-//! Not here: choosing one of them (whoever asks), handing over (`RunningGroup::hand_to`).
+//! Finds the voters that could take over leadership now.
+//!
+//! Voters are evaluated by how quickly they catch up, not by how many entries they lack, because
+//! the number of entries in flight reflects load rather than slowness. The caller picks a target
+//! and passes it to `RunningGroup::transfer_leadership_to`.
 
 use std::cmp::Reverse;
 
@@ -11,10 +13,13 @@ use crate::types::Types;
 use crate::upkeep::{self, Heir};
 
 impl RunningGroup {
-    /// The voters beside this leader that could take over now, the furthest first: they answered within an election
-    /// time-out, and have by now all that was in the log here when this began. Whoever takes over waits for the end of the
-    /// log, though no longer than the shortest election time-out, and nothing is written meanwhile. So that is how long they
-    /// have here: with all of them well it takes one round trip, and no time where nothing is under way.
+    /// Returns the other voters that could take over leadership now, most up-to-date first.
+    ///
+    /// A voter qualifies if it responded within an election timeout and replicates every entry that
+    /// was in the leader's log at the time of the call. During a real transfer, writes pause while
+    /// the target waits for the end of the log, for at most the minimum election timeout, so this
+    /// method allows the same time. It takes one round trip if all voters are healthy, and returns
+    /// immediately if no entries are in flight.
     pub async fn heirs(&self) -> Vec<u64> {
         let profile = self.host.transport.identity.profile;
         let there = |metrics: &RaftMetrics<Types>| {
@@ -27,9 +32,9 @@ impl RunningGroup {
             let heirs = there(metrics);
             heirs.iter().all(|heir| heir.matched >= had)
         };
-        // Whoever is late is left out below.
+        // A timeout is not an error: voters that are still behind are filtered out below.
         let wait = self.raft.wait(Some(profile.election_min()));
-        let _ = wait.metrics(all_have, "voters keep up").await;
+        let _ = wait.metrics(all_have, "voters have caught up").await;
         near(there(&self.metrics()), had)
     }
 }

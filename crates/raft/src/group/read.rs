@@ -1,11 +1,15 @@
-//! When a read may be answered by what a leader has applied.
-//! Promise: a quorum has confirmed the leader after the read began; what was answered here for a voter confirms nothing.
-//! Not here: asking a quorum (`openraft`), which answers are made here (`transport::held`).
+//! Confirms leadership for linearizable reads.
+//!
+//! Invariant: a quorum confirms the leader after the read starts. Acknowledgments that the leader
+//! synthesizes on a voter's behalf (see `transport::log_hint`) do not count. openraft performs the
+//! quorum round itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Asks a quorum until no append was answered here meanwhile: openraft takes such an answer for a sign of life, and a
-/// leader that was frozen for long could confirm itself with it.
+/// Repeats the quorum check until one completes without a synthesized acknowledgment.
+///
+/// openraft treats a synthesized acknowledgment as evidence that the voter is alive, so a leader
+/// that was frozen for a long time could otherwise confirm itself.
 pub(super) async fn confirmed<T, E, F: Future<Output = Result<T, E>>>(
     answered_here: &AtomicU64,
     mut ask: impl FnMut() -> F,
@@ -26,13 +30,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_word_that_was_made_here_for_a_voter_does_not_confirm_a_read() {
+    async fn synthesized_ack_does_not_confirm_a_read() {
         let answered_here = AtomicU64::new(3);
         let mut asked = 0;
         let told = confirmed(&answered_here, || {
             asked += 1;
             if asked < 3 {
-                // A voter seems to have answered while the quorum was asked.
+                // Simulate an acknowledgment being synthesized during the quorum check.
                 answered_here.fetch_add(1, Ordering::AcqRel);
             }
             ready(Ok::<_, ()>(asked))

@@ -1,6 +1,7 @@
-//! How far a replica is and who leads it, for whoever asks again and again.
-//! Promise: it says what `Group::status` and `Group::leadership` say, and copies nothing that takes memory.
-//! Not here: members and followers (`RunningGroup::status`).
+//! A cheap summary of a replica's log progress and leadership, for frequent polling.
+//!
+//! It reports the same values as `Group::status` and `Group::leadership` without allocating. Use
+//! `RunningGroup::status` for membership and follower details.
 
 use std::time::Duration;
 
@@ -11,22 +12,23 @@ use ports::Leadership;
 use super::{RunningGroup, is_alone};
 use crate::types::Types;
 
-/// A replica at one moment.
+/// A replica's log progress and leadership at one point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// Who leads, as far as this node knows.
+    /// This node's view of the group's leadership.
     pub leadership: Leadership,
-    /// The highest index in the log here.
+    /// The highest index in this replica's log.
     pub last_log: u64,
     /// The highest index known to be committed.
     pub committed: u64,
-    /// The highest index applied here.
+    /// The highest index that this replica has applied.
     pub applied: u64,
-    /// Its machine has panicked, and it serves nothing.
+    /// Whether the state machine has panicked, so that the replica serves no requests.
     pub is_halted: bool,
 }
 
-/// Whether a leader had the answer of a quorum `within` that time, or needs none.
+/// Returns true if this replica is the leader and either a quorum responded during the last
+/// `within` or it is the only voter.
 pub(super) fn is_confirmed(metrics: &RaftMetrics<Types>, within: Duration) -> bool {
     let acked = metrics.last_quorum_acked;
     metrics.state.is_leader()
@@ -34,21 +36,22 @@ pub(super) fn is_confirmed(metrics: &RaftMetrics<Types>, within: Duration) -> bo
 }
 
 impl RunningGroup {
-    /// Reads what openraft says, without a copy. The reader must be quick, and must not read again: openraft's core waits.
+    /// Calls `read` on openraft's metrics without cloning them. `read` blocks openraft's core task,
+    /// so it must be fast and must not access the metrics again.
     pub(super) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
         let says = self.raft.metrics();
         let metrics = says.borrow_watched();
         read(&metrics)
     }
 
-    /// Whether nothing is applied here for now, because the disk does not give the machine what it reads. Such a replica votes, and
-    /// would lead in vain.
+    /// Returns true if applying entries is blocked by failing disk reads. Such a replica still
+    /// votes, but could not serve requests as leader.
     #[must_use]
     pub fn waits_for_disk(&self) -> bool {
         self.shared.machine_waits()
     }
 
-    /// How far the replica is.
+    /// Returns the replica's current log progress and leadership.
     #[must_use]
     pub fn standing(&self) -> Standing {
         let (last_log, committed) = self.with_metrics(|metrics| {

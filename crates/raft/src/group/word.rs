@@ -1,6 +1,7 @@
-//! Operators' words in a group's log: that an entry is passed over.
-//! Promise: a word is in the log before its giver is answered; those that are known can be asked for.
-//! Not here: whether a word may be given (`node`), what a replica does about it (`skip`).
+//! Skip markers: log entries with which an operator tells all replicas to skip an earlier entry.
+//!
+//! A marker is committed before the operator receives a response. The node checks whether an entry
+//! may be skipped, and the `skip` module implements how a replica reacts.
 
 use std::sync::Arc;
 
@@ -11,28 +12,28 @@ use ports::ProposeError;
 use super::RunningGroup;
 use crate::types::{Command, Ticket};
 
-/// An operator's word that an entry is passed over.
+/// An operator's instruction to skip a log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SkipWord {
-    /// The entry's index.
+    /// The index of the entry to skip.
     pub index: u64,
-    /// Who says so.
+    /// The operator who requested the skip.
     pub by: String,
-    /// Why, for the record.
+    /// The operator's reason, kept for auditing.
     pub reason: String,
-    /// When, Unix milliseconds.
+    /// When the skip was requested, in Unix milliseconds.
     pub wall_ms: u64,
 }
 
 impl RunningGroup {
-    /// The index of the word that says that this entry is passed over, if one is known here: words stand in
-    /// the log for as long as it is kept.
+    /// Returns the log index of the marker that skips the entry at `index`, if this replica knows
+    /// of one. Markers are retained only as long as that part of the log.
     #[must_use]
     pub fn passed_over(&self, index: u64) -> Option<u64> {
         self.shared.passed.lock().get(&index).copied()
     }
 
-    /// The newest words of that kind, by the entry that is passed over; at most `max`.
+    /// Returns up to `max` pairs of skipped entry index and marker index, newest entry first.
     #[must_use]
     pub fn passed(&self, max: usize) -> Vec<(u64, u64)> {
         let passed = self.shared.passed.lock();
@@ -40,8 +41,9 @@ impl RunningGroup {
         newest.map(|(index, logged)| (*index, *logged)).collect()
     }
 
-    /// Commits the word that an entry is passed over, though this replica may be halted, and waits until
-    /// it is taken here. To say it again is harmless.
+    /// Commits a skip marker, waits until this replica has processed it, and returns its log index.
+    ///
+    /// This works even if the replica is halted, and it is idempotent.
     ///
     /// # Errors
     /// See [`ProposeError`].

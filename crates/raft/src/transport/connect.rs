@@ -1,6 +1,7 @@
-//! Opening one lane to one peer.
-//! Promise: a connection that is handed out has answered `Hello` as the node that was meant.
-//! Not here: when to connect and what to do when it breaks (`link`).
+//! Opens one channel to one peer and performs the handshake.
+//!
+//! A connection is returned only after the peer has responded to `Hello` with the expected cluster
+//! and node IDs. The `link` module decides when to connect and reconnect.
 
 use std::io;
 
@@ -15,28 +16,28 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{KEEPALIVE_EVERY, Lane, RECEIVE_BYTES_MAX, STREAM_WINDOW_BYTES, Transport};
 
-/// Frames that wait for the connection; full means that senders wait.
+/// Maximum number of queued outbound frames. Senders wait when the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
 
-/// Why a peer could not be reached.
+/// An error connecting to a peer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum ConnectError {
     #[error("no address is known for node {0}")]
     NoAddress(u64),
-    #[error("node {node} at {address}: {reason}")]
+    #[error("cannot reach node {node} at {address}: {reason}")]
     Unreachable {
         node: u64,
         address: String,
         reason: String,
     },
-    #[error("node {node} at {address} refused: {reason}: {detail}")]
+    #[error("node {node} at {address} refused the connection: {reason}: {detail}")]
     Refused {
         node: u64,
         address: String,
         reason: &'static str,
         detail: String,
     },
-    #[error("{address} answered as node {answered} of cluster {cluster}, not as node {node}")]
+    #[error("expected node {node} at {address}, but found node {answered} of cluster {cluster}")]
     OtherNode {
         node: u64,
         address: String,
@@ -45,13 +46,13 @@ pub(crate) enum ConnectError {
     },
 }
 
-/// An open lane.
+/// An open stream to a peer that has completed the handshake.
 pub(crate) struct Opened {
     pub(crate) out: mpsc::Sender<pb::ExchangeRequest>,
     pub(crate) incoming: Streaming<pb::ExchangeResponse>,
 }
 
-/// Dials `peer` and says hello.
+/// Dials `peer` and performs the `Hello` handshake.
 pub(crate) async fn open(
     transport: &Transport,
     peer: u64,
@@ -71,12 +72,12 @@ pub(crate) async fn open(
     let conn = dialling
         .await
         .map_err(|error| unreachable(error.to_string()))?;
-    // A link that is mended late in the dialling leaves all of this time for the greeting.
+    // The handshake has its own timeout, so it gets the full time even if dialing succeeded late.
     let greeting = greet(transport, (peer, lane), &address, conn);
     match tokio::time::timeout(within, greeting).await {
         Ok(result) => result,
         Err(_) => Err(unreachable(format!(
-            "no greeting within {} ms",
+            "no handshake response within {} ms",
             within.as_millis()
         ))),
     }
@@ -157,12 +158,12 @@ fn check_welcome(
         _ => Err(ConnectError::Unreachable {
             node: peer,
             address: address.to_owned(),
-            reason: "it did not say who it is".to_owned(),
+            reason: "the peer did not identify itself".to_owned(),
         }),
     }
 }
 
-/// How HTTP/2 is spoken on a lane.
+/// Returns the HTTP/2 settings for a peer channel.
 fn endpoint(lane: Lane) -> Endpoint {
     Endpoint::from_static("http://peer")
         .http2_keep_alive_interval(KEEPALIVE_EVERY)
@@ -172,10 +173,11 @@ fn endpoint(lane: Lane) -> Endpoint {
         .initial_connection_window_size(STREAM_WINDOW_BYTES)
 }
 
-/// HTTP/2 over a connection that is there already. When that ends the channel is of no use: it dials nobody anew.
+/// Starts HTTP/2 on an existing connection. The returned channel does not reconnect, so it is
+/// unusable after the connection closes.
 ///
 /// # Errors
-/// When the connection breaks before HTTP/2 has begun.
+/// Fails if the connection breaks before HTTP/2 is established.
 pub async fn http2_over(
     endpoint: &Endpoint,
     conn: BoxConn,
@@ -188,7 +190,8 @@ pub async fn http2_over(
     endpoint.connect_with_connector(connector).await
 }
 
-/// The innermost reason; tonic's own text says only "transport error".
+/// Returns the message of the innermost error, because tonic's own message is only "transport
+/// error".
 fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

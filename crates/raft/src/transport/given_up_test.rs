@@ -1,6 +1,7 @@
-//! Calls that their sender gives up, or would: what is kept of them, and what they keep from others.
-//! Promise: the far side is a stub, so that each claim is about the transport alone.
-//! Not here: calls that are answered (`transport_test`), groups (`quorum_test`).
+//! Tests that abandoned or slow calls release their resources and do not block other calls.
+//!
+//! The remote side is a stub, so only the transport is under test. Successful calls are tested in
+//! `transport_test`, and whole groups in `quorum_test`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,16 +31,16 @@ use crate::testing::{PATIENCE, identity, member};
 use crate::types::{SnapshotMeta, Vote};
 use crate::wire;
 
-/// What a piece of 1 MiB takes on the thinnest line that is allowed for.
+/// The time to transfer a 1 MiB chunk over the slowest supported link.
 const PIECE_TAKES: Duration = Duration::from_secs(8);
 
-/// A far side whose core stands still, behind a thin line: it answers nothing but the pieces of snapshots, in the order in which
-/// they were sent.
+/// A stub for a stalled peer on a slow link. It responds only to snapshot chunks, in the order in
+/// which they were sent.
 #[derive(Default)]
 struct Stuck {
-    /// Each call that is worked on has a share of it.
+    /// Cloned by each call in progress, so that the reference count gives the number of calls.
     work: Arc<()>,
-    /// When the line has carried all that was sent.
+    /// When the simulated link will have delivered everything sent so far.
     free_at: Mutex<Option<Instant>>,
 }
 
@@ -107,7 +108,7 @@ impl Inbound for Stuck {
     }
 }
 
-/// Two nodes; the far one is stuck in groups 1 to 4.
+/// Returns two nodes, of which the remote one is stalled in groups 1 to 4.
 async fn stuck_pair() -> (Pair, Arc<Stuck>) {
     let pair = pair(identity(1), identity(2)).await;
     let far = Arc::new(Stuck::default());
@@ -121,7 +122,7 @@ async fn connected(pair: &Pair, lane: Lane) -> Arc<Conn> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_answers_nothing_keeps_no_call_that_nobody_waits_for() {
+async fn stalled_group_drops_abandoned_calls() {
     let (pair, far) = stuck_pair().await;
     let mut beat = connected(&pair, Lane::Signal).await.call(1, 1);
     let mut session = connected(&pair, Lane::Append).await.call(1, 1);
@@ -131,14 +132,14 @@ async fn a_group_that_answers_nothing_keeps_no_call_that_nobody_waits_for() {
     sleep(UNWANTED_MAX / 2).await;
     assert_eq!(far.at_work(), 2);
     sleep(2 * UNWANTED_MAX).await;
-    assert_eq!(far.at_work(), 1, "a session lasts while its sender likes");
+    assert_eq!(far.at_work(), 1, "a session should last until its sender closes it");
     drop(session);
     sleep(2 * UNWANTED_MAX).await;
     assert_eq!(far.at_work(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_ends_while_the_connection_takes_no_more_is_forgotten_all_the_same() {
+async fn session_dropped_while_send_queue_is_full_is_still_released() {
     let (pair, far) = stuck_pair().await;
     let conn = connected(&pair, Lane::Append).await;
     let mut session = conn.call(1, 1);
@@ -146,7 +147,7 @@ async fn a_session_that_ends_while_the_connection_takes_no_more_is_forgotten_all
     session.send(append()).await.unwrap();
     sleep(UNWANTED_MAX).await;
     assert_eq!(far.at_work(), 1);
-    // Nothing else runs meanwhile, and nobody serves that group.
+    // Fill the send queue without yielding, using a group that the peer does not serve.
     let mut other = conn.call(9, 1);
     let mut has_room = || tokio::task::unconstrained(other.send(append())).now_or_never();
     while has_room().is_some() {}
@@ -156,7 +157,7 @@ async fn a_session_that_ends_while_the_connection_takes_no_more_is_forgotten_all
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_snapshots_of_several_groups_all_get_through_a_thin_line() {
+async fn snapshots_of_several_groups_complete_over_a_slow_link() {
     let (pair, _far) = stuck_pair().await;
     let transport = &pair.near.transport;
     let store = SnapshotStore::open(&transport.env, Path::new("/snapshots"));

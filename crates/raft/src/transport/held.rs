@@ -1,8 +1,12 @@
-//! What a node says of its log, with its vote or with its answer to an append: the leader neither asks for it nor sends it
-//! again. openraft finds the end of what both logs hold by halving, which takes a round trip for each step; from the first
-//! answer on, the steps are answered here.
-//! Promise: an append says the same with fewer entries; where the two logs may differ it stays as it is.
-//! Not here: when to halve, and what follows from it (openraft's replication).
+//! Log hints: uses what peers report about their logs to avoid probing for, or resending, entries
+//! that they already have.
+//!
+//! openraft finds the end of the common log prefix by binary search, at one round trip per step. A
+//! peer includes a hint in its vote or append response, and the leader then acknowledges the
+//! remaining search steps locally.
+//!
+//! Invariant: a trimmed append is equivalent to the original. Where the two logs could differ, the
+//! append is sent unchanged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +21,17 @@ use crate::log::id_of;
 use crate::types::{LeaderId, LogId, Types};
 use crate::wire::log_id_from;
 
-/// The last words of peers about their logs, by node. Cheap to clone.
+/// The latest log hint from each peer. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Held {
-    /// The log of this node; without it nothing is known to be equal.
+    /// This node's log, used to validate hints. Without it, all hints are ignored.
     log: Option<GroupLog>,
     said: Arc<Mutex<BTreeMap<u64, Said>>>,
     answered_here: Arc<AtomicU64>,
 }
 
-/// What a node has of the log, as it said to a leader: all up to `last`, which an earlier leader wrote. It is durable there.
-/// This node has it too.
+/// A peer's report to `leader` that it durably stores all entries up to `last`. That entry was
+/// written by an earlier leader and is also in this node's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Said {
     to: LeaderId,
@@ -43,16 +47,17 @@ impl Held {
         }
     }
 
-    /// Takes note of a vote that was given. It was written behind the last entry of its giver.
+    /// Records the hint in a granted vote. The voter persisted the vote after its last entry, so
+    /// that entry is durable.
     pub(super) fn note(&self, node: u64, asked: &VoteRequest<Types>, answer: &VoteResponse<Types>) {
         let last = answer.last_log_id.filter(|_| answer.vote_granted);
         self.keep(node, asked.vote.leader_id, last);
     }
 
-    /// Takes note of what a follower of `leader` has committed.
+    /// Records the last committed entry that a follower of `leader` reported.
     pub(super) fn heard(&self, node: u64, leader: LeaderId, committed: Option<pb::LogId>) {
         let committed = committed.map(log_id_from);
-        // What the leader itself wrote is acknowledged by its followers alone.
+        // Entries written by the current leader must be acknowledged by the followers themselves.
         self.keep(
             node,
             leader,
@@ -71,7 +76,7 @@ impl Held {
         }
     }
 
-    /// The same of one peer.
+    /// Returns a view of the hints for one append session with `node`.
     pub(super) fn by(&self, node: u64) -> HeldBy {
         HeldBy {
             held: self.clone(),
@@ -82,38 +87,41 @@ impl Held {
     }
 }
 
-/// What one peer has, for the appends of one session, which are all of one leader.
+/// One peer's log hint, as used by one append session. All appends in a session come from the same
+/// leader.
 pub(super) struct HeldBy {
     held: Held,
     node: u64,
-    /// Who appends, once it is known.
+    /// The leader that sends the appends, known after the first one.
     leader: Option<LeaderId>,
-    /// The appends have come to what the peer may lack: from then on nothing is looked up.
+    /// Whether the session has moved beyond the hinted prefix, after which hints are no longer
+    /// consulted.
     is_past: bool,
 }
 
-/// What becomes of an append.
+/// How to handle an append.
 pub(super) enum Turn {
-    /// The peer has everything up to here.
+    /// Acknowledge the append locally, because the peer has all entries up to this ID.
     Answered(LogId),
-    /// It is to be sent.
+    /// Send this append to the peer.
     Sent(AppendEntriesRequest<Types>),
 }
 
 impl HeldBy {
-    /// Takes note of what the peer says to have committed.
+    /// Records the last committed entry that the peer reported.
     pub(super) fn heard(&self, committed: Option<pb::LogId>) {
         if let Some(leader) = self.leader {
             self.held.heard(self.node, leader, committed);
         }
     }
 
-    /// The peer does not answer as it should, or its log differs: it is asked again.
+    /// Discards the peer's hint after an error or a log conflict, so that the peer is probed again.
     pub(super) fn forget(&self) {
         self.held.said.lock().remove(&self.node);
     }
 
-    /// The last entry that both logs hold, if the peer told the leader that appends and the append begins no later.
+    /// Returns the last entry known to be in both logs, if the hint was given to this append's
+    /// leader and the append does not start after it.
     fn last(&self, append: &AppendEntriesRequest<Types>) -> Option<LogId> {
         let said = *self.held.said.lock().get(&self.node)?;
         let begins_later = append
@@ -122,9 +130,12 @@ impl HeldBy {
         (said.to == append.vote.leader_id && !begins_later).then_some(said.last)
     }
 
-    /// Answers an append of which the peer has everything, if it `may_answer`, and leaves out of any other what the peer
-    /// has. openraft commits nothing by such an answer, for all of it is of earlier terms; it also takes it for a sign of
-    /// life, so that reads look at the count.
+    /// Acknowledges the append locally if the peer has all of it and `may_ack` is true. Otherwise
+    /// removes the entries that the peer already has.
+    ///
+    /// A local acknowledgment cannot commit anything, because all of its entries are from earlier
+    /// terms. However, openraft treats it as evidence that the peer is alive, so it is counted for
+    /// linearizable reads to check.
     pub(super) fn turn(&mut self, append: AppendEntriesRequest<Types>, may_answer: bool) -> Turn {
         self.leader = Some(append.vote.leader_id);
         let last = (!self.is_past).then(|| self.last(&append)).flatten();
@@ -132,7 +143,7 @@ impl HeldBy {
             self.is_past = true;
             return Turn::Sent(append);
         };
-        // The last step of halving has no entries.
+        // The last step of the binary search has no entries.
         let end = append.entries.last().map(|entry| entry.log_id);
         match end.or(append.prev_log_id) {
             Some(end) if may_answer && end.index <= last.index => {
@@ -144,7 +155,7 @@ impl HeldBy {
     }
 }
 
-/// The same append from behind an entry that both logs hold, and with it all before it.
+/// Removes the entries up to and including `last`, which both logs contain, from `append`.
 fn behind(last: &LogId, mut append: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
     let known = append.entries.iter();
     let known = known.take_while(|entry| entry.log_id.index <= last.index);
@@ -187,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_begins_behind_what_the_peer_has_and_ends_where_it_ended() {
+    fn trimmed_append_starts_after_the_hint_and_keeps_its_end() {
         let last = log_id(1, 1, 7);
         assert_eq!(told(&behind(&last, append(5..10))), (Some(7), vec![8, 9]));
         assert_eq!(told(&behind(&last, append(4..7))), (Some(6), vec![]));
@@ -213,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_follower_says_to_have_committed_is_answered_for_it() {
+    async fn entries_a_follower_committed_are_acknowledged_locally() {
         let held = Held::over(log_of(1..=9).await, &Arc::default());
         let mut session = held.by(7);
         let asked = session.turn(append(2..5), true);
@@ -226,14 +237,14 @@ mod tests {
         assert!(matches!(beyond, Turn::Sent(append) if told(&append) == (Some(6), vec![7, 8])));
         let empty = next.turn(append(7..7), true);
         assert!(matches!(empty, Turn::Answered(end) if end.index == 6));
-        // Another node has said nothing, and what a session ended with counts more than what was said.
+        // There is no hint for another node, and a failed session invalidates an earlier hint.
         assert!(matches!(held.by(8).turn(append(2..5), true), Turn::Sent(_)));
         next.forget();
         assert!(matches!(held.by(7).turn(append(2..5), true), Turn::Sent(_)));
     }
 
     #[tokio::test]
-    async fn what_the_leader_itself_wrote_is_for_its_followers_to_acknowledge() {
+    async fn hints_about_the_current_leaders_entries_are_ignored() {
         let held = Held::over(log_of(1..=9).await, &Arc::default());
         held.heard(
             7,
@@ -241,7 +252,7 @@ mod tests {
             Some(log_id_to(&log_id(1, 1, 6))),
         );
         assert!(held.said.lock().is_empty());
-        // Nor is anything known of a log that differs.
+        // A hint that conflicts with the local log is also ignored.
         let leader = log_id(3, 2, 0).leader_id;
         held.heard(7, leader, Some(log_id_to(&log_id(2, 1, 6))));
         assert!(held.said.lock().is_empty());

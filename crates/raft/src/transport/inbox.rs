@@ -1,8 +1,9 @@
-//! The accepting side of every lane.
-//! Promise: a stream is served only after a `Hello` of a member that names this cluster, this node and
-//! this profile, and ends when that one is removed; what is not taken is answered so, and the stream
-//! lives on; a group that answers nothing takes no other group's places.
-//! Not here: what a group does with a call (`serve`).
+//! Accepts and serves inbound streams from peers.
+//!
+//! A stream is served only after a member sends a `Hello` that matches this cluster, node and
+//! timing profile, and it ends when that member is removed. A rejected call receives a failure
+//! response without closing the stream. An unresponsive group cannot use up the call capacity of
+//! other groups. Per-group call handling is in `serve`.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -23,46 +24,47 @@ use super::link::Answer;
 use super::{APPENDS_IN_FLIGHT_MAX, Transport};
 use crate::directory::Standing;
 
-/// Answers that wait for the connection; full means that the stream is not read.
+/// Maximum number of queued responses. The stream is not read while the queue is full.
 const OUT_FRAMES_MAX: usize = 256;
-/// How long a peer may take to say hello.
+/// How long a peer may take to send `Hello`.
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
-/// Sessions open at a time on one stream: tens of groups, each with a session ending and one
-/// beginning.
+/// Maximum number of open append sessions per stream. Allows for tens of groups, each with one
+/// session ending and one starting.
 const SESSIONS_MAX: usize = 1_024;
-/// Calls of one stream that are being answered: its sessions, and for each of as many groups a
-/// heartbeat, two votes and a transfer. One more is refused.
+/// Maximum number of calls in progress per stream: the sessions, plus a heartbeat, two votes and a
+/// transfer for as many groups. Further calls are rejected.
 pub(super) const ANSWERING_MAX: usize = SESSIONS_MAX + 4 * SESSIONS_MAX;
-/// How long a call is still worked on that nobody waits for: one with a single answer from when it came, which is longer than
-/// the deadline of any, and a session from its farewell.
+/// How long an abandoned call keeps running. For a unary call this counts from its arrival and
+/// exceeds every caller's deadline. For a session it counts from the `Farewell`.
 pub(super) const UNWANTED_MAX: Duration = Duration::from_secs(5);
-/// Snapshots that one stream takes in at a time: a peer sends one, others are ending. One more is
-/// refused.
+/// Maximum number of snapshots being received per stream. A peer sends one at a time, but earlier
+/// ones may still be finishing. Further snapshots are rejected.
 pub(super) const SNAPSHOTS_MAX: usize = 16;
-/// The group that holds the list of members.
+/// The ID of the control group, which stores the member list.
 const MEMBERS_GROUP: u32 = 0;
-/// Pieces of a snapshot that wait to be written, more than a sender leaves unacknowledged.
+/// Maximum number of snapshot parts waiting to be written. Exceeds the sender's window of
+/// unacknowledged chunks.
 const PIECES_WAITING_MAX: usize = 8;
 
-/// A piece of a snapshot.
+/// A part of a snapshot being received.
 #[derive(Debug)]
 pub(crate) enum Piece {
-    /// The next bytes.
+    /// The next chunk of data.
     Chunk(pb::SnapshotChunk),
-    /// All there are.
+    /// The end of the snapshot.
     End(pb::SnapshotEnd),
 }
 
-/// One group's answers to its peers.
+/// Handles peer RPCs for one group.
 #[async_trait]
 pub(crate) trait Inbound: Send + Sync {
     async fn vote(&self, call: pb::VoteCall) -> Answer;
     async fn pre_vote(&self, call: pb::VoteCall) -> Answer;
     async fn transfer(&self, call: pb::TransferCall) -> Answer;
     async fn heartbeat(&self, call: pb::AppendCall) -> Answer;
-    /// Answers appends in order; ends after the first that is not a match.
+    /// Responds to appends in order. The stream ends after the first append that does not match.
     fn appends(&self, calls: mpsc::Receiver<pb::AppendCall>) -> BoxStream<'static, Answer>;
-    /// Takes a snapshot; acknowledges each piece, then answers once.
+    /// Receives a snapshot, acknowledging each chunk and then sending one final response.
     fn snapshot(
         self: Arc<Self>,
         begin: pb::SnapshotBegin,
@@ -70,7 +72,7 @@ pub(crate) trait Inbound: Send + Sync {
     ) -> BoxStream<'static, Answer>;
 }
 
-/// The service that a node mounts.
+/// The gRPC service that accepts Raft streams from peers.
 #[derive(Clone)]
 pub struct Inbox {
     transport: Transport,
@@ -106,10 +108,10 @@ impl RaftService for Inbox {
     }
 }
 
-/// One stream being served.
+/// The state of one inbound stream.
 struct Stream {
     transport: Transport,
-    /// The sender's node id.
+    /// The sender's node ID.
     from: u64,
     standing: Standing,
     out: mpsc::Sender<pb::ExchangeResponse>,
@@ -118,21 +120,21 @@ struct Stream {
     snapshots: BTreeMap<u64, Arriving>,
 }
 
-/// An append session that its sender has not left.
+/// An append session that the sender has not closed.
 struct Appending {
     calls: mpsc::Sender<pb::AppendCall>,
-    /// Dropped, it tells that nobody waits for answers.
+    /// Dropping this signals that the sender no longer waits for responses.
     _wanted: oneshot::Sender<()>,
 }
 
-/// A snapshot whose end has not come yet.
+/// A snapshot whose end has not been received yet.
 struct Arriving {
     pieces: mpsc::Sender<Piece>,
-    /// Ends it without waiting for the disk.
+    /// Aborts the transfer without waiting for the disk.
     give_up: AbortHandle,
 }
 
-/// What happens next on a stream.
+/// The next event to handle on a stream.
 enum Event {
     Answer((u64, Answer)),
     Frame(Option<pb::ExchangeRequest>),
@@ -150,7 +152,7 @@ impl Stream {
             return;
         }
         let stop = self.transport.stop.clone();
-        // Made once: it registers itself when it is first polled.
+        // Create this future only once, because it registers itself on the first poll.
         let mut stopped = pin!(stop.stopped());
         let mut members = self.transport.directory.watch_members();
         members.mark_changed();
@@ -181,7 +183,7 @@ impl Stream {
                 Event::Members => {
                     self.standing = self.transport.directory.standing(self.from);
                     if self.standing == Standing::Gone {
-                        // The next connection is told why.
+                        // The peer learns the reason when it reconnects.
                         return;
                     }
                 }
@@ -195,7 +197,7 @@ impl Stream {
         let Some(Body::Hello(hello)) = first.body else {
             return refusal(
                 pb::RefusedReason::NoHello,
-                "the first frame was not a hello".into(),
+                "the first frame was not a Hello".into(),
             );
         };
         if hello.cluster_id != us.cluster_id {
@@ -211,15 +213,15 @@ impl Stream {
         }
         if hello.profile != us.profile.name() {
             let ours = us.profile.name();
-            let detail = format!("this cluster runs profile {ours}, not {}", hello.profile);
+            let detail = format!("this cluster uses timing profile {ours}, not {}", hello.profile);
             return refusal(pb::RefusedReason::OtherProfile, detail);
         }
         self.from = hello.from_node;
         self.standing = self.transport.directory.standing(self.from);
         if self.standing == Standing::Gone {
             let detail = format!(
-                "node {} is no member of the cluster, it was removed or never joined: stop it and \
-                 join again with an empty data directory",
+                "node {} is not a member of the cluster (it was removed or never joined); stop \
+                 it and rejoin with an empty data directory",
                 self.from
             );
             return refusal(pb::RefusedReason::NoMember, detail);
@@ -230,7 +232,7 @@ impl Stream {
         })
     }
 
-    /// Takes one frame, or says why not; never waits.
+    /// Dispatches one frame without blocking, or returns the reason for rejecting it.
     fn take(&mut self, frame: pb::ExchangeRequest) -> Result<(), pb::FailedReason> {
         let call = frame.call;
         let Some(body) = frame.body else {
@@ -257,7 +259,7 @@ impl Stream {
         }
     }
 
-    /// Answers a call with all that `answers` gives.
+    /// Registers `answers` as the stream of responses to `call`.
     fn answer(
         &mut self,
         call: u64,
@@ -303,7 +305,8 @@ impl Stream {
             self.appends.remove(&call);
             return Err(pb::FailedReason::WindowExceeded);
         }
-        // A session that ended has said why; what was already on the way to it is dropped.
+        // A session that ended has already reported why. Appends that were still in flight are
+        // dropped.
         Ok(())
     }
 
@@ -322,7 +325,8 @@ impl Stream {
         }
         let (calls, taken) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
         let (wanted, left) = oneshot::channel();
-        // What has arrived may still be appended: the next session need not send it again.
+        // Let appends that already arrived finish, so that the next session does not need to resend
+        // them.
         let unwanted = left.then(|_| tokio::time::sleep(UNWANTED_MAX));
         self.answer(call, group.appends(taken).take_until(unwanted).boxed())?;
         let session = Appending {
@@ -370,7 +374,7 @@ impl Stream {
     }
 }
 
-/// The peer reads no more.
+/// The peer has stopped reading responses.
 struct Gone;
 
 async fn send(
@@ -392,7 +396,7 @@ fn refusal(reason: pb::RefusedReason, detail: String) -> Answer {
     })
 }
 
-/// An answer that says why a call failed.
+/// Builds a response that reports why a call failed.
 pub(crate) fn failure(reason: pb::FailedReason, detail: String) -> Answer {
     Answer::Failed(pb::Failed {
         reason: reason.into(),

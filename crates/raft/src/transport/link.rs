@@ -1,7 +1,9 @@
-//! One lane to one peer, kept connected while it is used.
-//! Promise: a call either gets answers or its channel closes; a broken connection closes every
-//! call on it at once and the next use dials anew; what the peer keeps for a call, it is told to forget when that is dropped.
-//! Not here: deadlines of single calls (`peer`, `sessions`).
+//! Maintains one channel's connection to one peer, connecting on demand.
+//!
+//! Every call either receives responses or sees its response channel close. When a connection
+//! breaks, all of its calls close immediately and the next use reconnects. When a call is dropped,
+//! the peer receives a `Farewell` so that it releases the call's state. Per-call deadlines are in
+//! `peer` and `sessions`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,48 +20,49 @@ use tonic::Streaming;
 use super::connect::{self, ConnectError};
 use super::{Lane, Transport};
 
-/// From the beginning of an attempt that failed to the next one: short, because a peer that restarts should be heard soon; a
-/// refused connection costs little.
+/// Initial interval between connection attempts. It is short so that a restarted peer is reached
+/// quickly, and a refused connection costs little.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The same after many failed attempts in a row.
+/// Maximum interval between connection attempts, reached after repeated failures.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// The body of an answer.
+/// The body of a response from a peer.
 pub(crate) type Answer = pb::exchange_response::Body;
 
-/// Whether the lane is open.
+/// The connection state of a link.
 #[derive(Clone)]
 enum State {
-    /// Not tried yet, or being tried.
+    /// No attempt has been made yet, or one is in progress.
     Connecting,
     Up(Arc<Conn>),
     Down(Arc<ConnectError>),
 }
 
-/// One lane to one peer.
+/// The outbound link to one peer for one channel.
 pub(crate) struct Link {
     peer: u64,
     state: watch::Receiver<State>,
     wanted: Arc<Notify>,
-    /// Held by the snapshot whose pieces are on the way. Those of several would wait for each other in the connection, on a
-    /// thin line for longer than any of them may stand still.
+    /// Held while a snapshot's chunks are in flight. Concurrent snapshots would queue behind each
+    /// other and, on a slow link, exceed their stall timeout.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
-/// An open connection and the calls that wait on it.
+/// An open connection and its pending calls.
 pub(crate) struct Conn {
     out: mpsc::Sender<pb::ExchangeRequest>,
     calls: Mutex<BTreeMap<u64, mpsc::Sender<Answer>>>,
     last_call: AtomicU64,
     heard: Mutex<Instant>,
     cut: Notify,
-    /// Dropped calls whose farewell is not sent yet. Each had a frame in `out`, so they come no faster than that is emptied.
+    /// Dropped calls whose `Farewell` has not been sent yet. Each one had a frame in `out`, so this
+    /// list grows no faster than that queue drains.
     farewells: Mutex<Vec<(u64, u32)>>,
     has_farewells: Notify,
 }
 
 impl Link {
-    /// A link that connects when it is first used.
+    /// Creates a link that connects on first use.
     pub(crate) fn start(transport: &Transport, peer: u64, lane: Lane) -> Arc<Self> {
         let (says, state) = watch::channel(State::Connecting);
         let wanted = Arc::new(Notify::new());
@@ -79,7 +82,7 @@ impl Link {
         })
     }
 
-    /// The open connection; waits for one that is being made until `deadline`.
+    /// Returns the open connection, waiting until `deadline` for one to be established.
     pub(crate) async fn conn(&self, deadline: Instant) -> Result<Arc<Conn>, Arc<ConnectError>> {
         let mut state = self.state.clone();
         if let State::Up(conn) = &*state.borrow_and_update()
@@ -96,7 +99,7 @@ impl Link {
                     State::Connecting => {}
                 }
             }
-            Err(self.silent("this node is stopping, or the peer was removed"))
+            Err(self.silent("this node is shutting down, or the peer was removed"))
         });
         match settled.await {
             Ok(result) => result,
@@ -107,7 +110,8 @@ impl Link {
         }
     }
 
-    /// Connects where that was not done, and waits for nothing: whoever asks something next need not connect first.
+    /// Starts connecting in the background if necessary, so that the next call does not have to
+    /// wait.
     pub(crate) fn make_ready(&self) {
         let is_up = matches!(&*self.state.borrow(), State::Up(conn) if !conn.out.is_closed());
         if !is_up {
@@ -123,17 +127,17 @@ impl Link {
         })
     }
 
-    /// Drops the connection, if there is one.
+    /// Closes the current connection, if any.
     pub(crate) fn cut(&self, reason: &'static str) {
         if let State::Up(conn) = &*self.state.borrow() {
-            tracing::warn!(peer = self.peer, reason, "a connection is cut");
+            tracing::warn!(peer = self.peer, reason, "closing a peer connection");
             conn.cut.notify_one();
         }
     }
 }
 
 impl Conn {
-    /// Begins a call that gets at most `answers_max` answers at a time.
+    /// Starts a call that buffers at most `responses_max` responses.
     pub(crate) fn call(self: &Arc<Self>, group: u32, answers_max: usize) -> Call {
         let id = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, answers) = mpsc::channel(answers_max);
@@ -147,8 +151,9 @@ impl Conn {
         }
     }
 
-    /// Sends the farewells of dropped calls, until the connection is gone. None may be lost to a full queue: the peer has
-    /// only so many places for sessions and snapshots.
+    /// Sends a `Farewell` for each dropped call until the connection closes. It waits if the queue
+    /// is full, because a lost `Farewell` would leak one of the peer's limited session or snapshot
+    /// slots.
     async fn say_farewells(&self) {
         loop {
             self.has_farewells.notified().await;
@@ -167,8 +172,8 @@ impl Conn {
         *self.heard.lock() = Instant::now();
         let Some(body) = response.body else { return };
         let call = self.calls.lock().get(&response.call).cloned();
-        // A call that was given up has no entry; one that got more answers than it asked for is
-        // ended, because an answer is missing from it.
+        // An abandoned call has no entry. A call whose buffer overflows is closed, because it has
+        // lost a response.
         if let Some(call) = call
             && call.try_send(body).is_err()
         {
@@ -177,22 +182,22 @@ impl Conn {
     }
 }
 
-/// A call under way. Dropping it forgets the answers that are still to come.
+/// A call in progress. Dropping it discards any remaining responses.
 pub(crate) struct Call {
     id: u64,
     group: u32,
     answers: mpsc::Receiver<Answer>,
-    /// The peer keeps something for it from one frame to the next.
+    /// Whether the peer keeps state for this call between frames.
     is_kept: bool,
     conn: Arc<Conn>,
 }
 
-/// The connection is gone.
+/// The connection has closed.
 #[derive(Debug)]
 pub(crate) struct Gone;
 
 impl Call {
-    /// Sends a frame; waits while the connection has too many unsent ones.
+    /// Sends a frame, waiting while the connection's send queue is full.
     pub(crate) async fn send(&mut self, body: Body) -> Result<(), Gone> {
         let is_kept = matches!(
             body,
@@ -208,12 +213,12 @@ impl Call {
         Ok(())
     }
 
-    /// The next answer, or `None` when the connection is gone.
+    /// Returns the next response, or `None` if the connection has closed.
     pub(crate) async fn answer(&mut self) -> Option<Answer> {
         self.answers.recv().await
     }
 
-    /// Cuts the connection if nothing at all was heard on it since `sent`.
+    /// Closes the connection if it has received nothing for any call since `sent`.
     pub(crate) fn cut_if_silent_since(&self, sent: Instant) {
         if *self.conn.heard.lock() < sent {
             self.conn.cut.notify_one();
@@ -231,7 +236,7 @@ impl Drop for Call {
     }
 }
 
-/// Keeps one lane connected while it is wanted.
+/// The background task that connects a link on demand.
 struct Keeper {
     transport: Transport,
     peer: u64,
@@ -246,7 +251,7 @@ impl Keeper {
         tokio::select! {
             biased;
             () = stop.stopped() => {}
-            // Ids are not used again: nothing will be said to this peer.
+            // Node IDs are never reused, so this link will not be needed again.
             () = self.transport.directory.gone(self.peer) => {}
             () = self.keep() => {}
         }
@@ -270,7 +275,8 @@ impl Keeper {
                 Err(error) => {
                     self.tell_once(&mut told, &error);
                     self.says.send_replace(State::Down(Arc::new(error)));
-                    // Whoever was silent was waited for longer than that, and may be back at any moment.
+                    // Measure the backoff from the start of the attempt. After a timeout it has
+                    // already elapsed, and the peer may return at any moment.
                     let pausing = self.transport.env.random.jitter(pause, 0.5);
                     tokio::time::sleep_until(began + pausing).await;
                     pause = (pause * 2).min(PAUSE_MAX);
@@ -279,16 +285,16 @@ impl Keeper {
         }
     }
 
-    /// Logs a failure when it is another one than the last.
+    /// Logs a connection failure unless it is the same as the previous one.
     fn tell_once(&self, told: &mut Option<String>, error: &ConnectError) {
         let text = error.to_string();
         if told.as_ref() != Some(&text) {
-            tracing::warn!(peer = self.peer, lane = ?self.lane, reason = text, "a peer is not reached");
+            tracing::warn!(peer = self.peer, lane = ?self.lane, reason = text, "failed to connect to a peer");
             *told = Some(text);
         }
     }
 
-    /// Delivers answers until the connection ends.
+    /// Dispatches responses to their calls until the connection closes.
     async fn serve(&self, opened: connect::Opened) {
         let conn = Arc::new(Conn {
             out: opened.out,

@@ -1,8 +1,11 @@
-//! The traffic between replicas: one stream per peer and lane, each its own TCP connection,
-//! carrying every group.
-//! Promise: a heartbeat never waits behind an append, nor an append behind a snapshot; a stream
-//! carries nothing before both sides have said who they are; every call has a deadline.
-//! Not here: what the calls mean (`openraft`), TLS and listening (`node`).
+//! The transport between replicas.
+//!
+//! Each peer has three channels: signals (heartbeats and votes), appends and snapshots. Each
+//! channel is one gRPC stream on its own TCP connection and is shared by all groups. A heartbeat
+//! therefore never waits behind an append, nor an append behind a snapshot.
+//!
+//! A stream carries no calls until both sides have identified themselves, and every call has a
+//! deadline. The node provides TLS and the listening socket.
 
 mod connect;
 #[cfg(test)]
@@ -32,27 +35,31 @@ pub(crate) use peer::Peers;
 use crate::directory::Directory;
 use crate::profile::Profile;
 
-/// The largest message that a node takes: two append batches, so that one always fits.
+/// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
 pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How often a connection between nodes is probed.
+/// The interval between keepalive pings on connections between nodes.
 pub const KEEPALIVE_EVERY: Duration = Duration::from_millis(500);
-/// How long a probe may go unanswered.
+/// How long to wait for the response to a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(700);
-/// How long a probe of a lane that carries much may go unanswered: it stands behind what was written before it, which a
-/// new connection over a wide-area link takes seconds to carry. That such a lane is dead shows by the deadlines of what
-/// was sent on it.
+/// The keepalive timeout for the append and snapshot channels.
+///
+/// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call
+/// deadlines detect the failure of these channels instead.
 pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Bytes on the way in one stream: the appends of one window on a link of 250 ms.
+/// The HTTP/2 flow control window, sized for one full window of appends on a link with a 250 ms
+/// round-trip time.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
-/// Appends of one session that may be unanswered; openraft queues as many at the receiver.
+/// Maximum number of unacknowledged appends per session. openraft queues the same number on the
+/// receiver.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
-/// Bytes of appends of one session that may be unanswered: four full batches.
+/// Maximum bytes of unacknowledged appends per session: four full batches.
 pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 8 * 1024 * 1024;
 
-/// Streams that one peer may open: three, and as many that are ending.
+/// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
+/// that are closing.
 const STREAMS_MAX: u32 = 1_024;
 
-/// Sets what tonic leaves open on the server between nodes: probes, windows, streams.
+/// Configures keepalives, flow control windows and stream limits on the server for peer traffic.
 #[must_use]
 pub fn tune(server: tonic::transport::Server) -> tonic::transport::Server {
     server
@@ -63,18 +70,18 @@ pub fn tune(server: tonic::transport::Server) -> tonic::transport::Server {
         .max_concurrent_streams(STREAMS_MAX)
 }
 
-/// Who this node is.
+/// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    /// The cluster that it belongs to.
+    /// The ID of the cluster that this node belongs to.
     pub cluster_id: String,
-    /// Its node id.
+    /// This node's ID.
     pub node_id: u64,
     /// The cluster's timing profile.
     pub profile: Profile,
 }
 
-/// What a connection is used for.
+/// The kind of traffic that a peer connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     Signal,
@@ -83,7 +90,7 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
-    /// How long a probe on it may go unanswered.
+    /// Returns the keepalive timeout for this channel.
     pub(crate) fn keepalive_timeout(self) -> Duration {
         match self {
             Self::Signal => KEEPALIVE_TIMEOUT,
@@ -100,10 +107,10 @@ impl Lane {
     }
 }
 
-/// The links of a node, by peer and lane.
+/// A node's outbound links, keyed by peer ID and channel.
 type Links = BTreeMap<(u64, Lane), Arc<Link>>;
 
-/// A node's end of all its lanes.
+/// A node's peer transport: its outbound links and the handlers for inbound calls.
 #[derive(Clone)]
 pub(crate) struct Transport {
     pub(crate) env: Env,
@@ -126,12 +133,12 @@ impl Transport {
         }
     }
 
-    /// Lets peers reach `group`.
+    /// Registers the handler for peer calls to `group`.
     pub(crate) fn serve(&self, group: u32, inbound: Arc<dyn Inbound>) {
         self.groups.write().insert(group, inbound);
     }
 
-    /// Stops answering for `group`.
+    /// Removes the handler for `group`.
     pub(crate) fn forget(&self, group: u32) {
         self.groups.write().remove(&group);
     }
@@ -140,7 +147,8 @@ impl Transport {
         self.groups.read().get(&group).cloned()
     }
 
-    /// The link to `peer` on `lane`; it connects when first used.
+    /// Returns the link to `peer` for `channel`, creating it if necessary. It connects on first
+    /// use.
     pub(crate) fn link(&self, peer: u64, lane: Lane) -> Arc<Link> {
         let mut links = self.links.lock();
         let link = links
@@ -149,11 +157,11 @@ impl Transport {
         Arc::clone(link)
     }
 
-    /// Cuts every append connection, so that the next append dials anew.
+    /// Closes every append connection, so that the next append reconnects.
     pub(crate) fn rebuild_appends(&self) {
         for ((_, lane), link) in self.links.lock().iter() {
             if *lane == Lane::Append {
-                link.cut("the commit index stands still");
+                link.cut("the commit index is not advancing");
             }
         }
     }

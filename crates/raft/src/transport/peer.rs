@@ -1,7 +1,8 @@
-//! openraft's network over the lanes.
-//! Promise: heartbeats, votes and transfers use the signal lane, appends and snapshots their own;
-//! a call that cannot reach its peer is an error, never a made-up answer.
-//! Not here: frames of one session (`sessions`), connections (`link`).
+//! Implements openraft's network traits on top of the peer channels.
+//!
+//! Heartbeats, votes and leadership transfers use the signal channel. Appends and snapshots each
+//! have their own. A call that cannot reach its peer returns an error, never a fabricated response.
+//! Append pipelining is in `sessions`, and connection management is in `link`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -33,17 +34,18 @@ use crate::replica::{Shared, SnapshotBody, header_of};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
 
-/// Pieces of a snapshot on the way at a time: enough to keep a link of 250 ms busy at 16 MiB/s.
+/// Maximum number of snapshot chunks in flight. Sustains 16 MiB/s at a 250 ms round-trip time.
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
-/// How long a snapshot may stand still: the receiver writes and syncs, then loads its state.
+/// How long a snapshot transfer may make no progress. The receiver needs time to write, sync and
+/// load the state.
 const SNAPSHOT_STILL_MAX: Duration = Duration::from_secs(60);
 
-/// Makes the clients of one group.
+/// Creates the peer clients for one group.
 pub(crate) struct Peers {
     transport: Transport,
     group: u32,
     held: Held,
-    /// What the leader here says of itself; a test may do without.
+    /// The local replica's shared state. `None` only in tests.
     shared: Option<Arc<Shared>>,
 }
 
@@ -57,8 +59,8 @@ impl Peers {
         }
     }
 
-    /// The same over this node's log of the group: what a peer has of it is not sent again. Appends that are answered here
-    /// are counted before openraft hears of it.
+    /// Attaches the group's local log, which enables log hints so that entries a peer already has
+    /// are not resent. Locally acknowledged appends are counted before openraft sees them.
     pub(crate) fn over(self, log: GroupLog, shared: &Arc<Shared>) -> Self {
         Self {
             held: Held::over(log, &shared.answered_here),
@@ -83,9 +85,9 @@ impl Peers {
 /// How a client sends appends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Appends {
-    /// Through an append session.
+    /// Pipelined through an append session.
     Pipelined,
-    /// One by one on the signal lane.
+    /// One at a time on the signal channel.
     AsHeartbeats,
 }
 
@@ -101,7 +103,7 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
-/// One group's way to one peer.
+/// One group's RPC client for one peer.
 pub(crate) struct Peer {
     transport: Transport,
     group: u32,
@@ -109,14 +111,14 @@ pub(crate) struct Peer {
     appends: Appends,
     held: Held,
     shared: Option<Arc<Shared>>,
-    /// The pause after the last error is over: it was spent on trying to connect.
+    /// Whether the backoff for the last error has already been spent trying to connect.
     has_paused: Arc<AtomicBool>,
 }
 
 type Rpc<T> = Result<T, RPCError<Types>>;
 
 impl Peer {
-    /// Opens a call on `lane`, connecting first if need be.
+    /// Starts a call on `channel`, connecting first if necessary.
     async fn open(&self, lane: Lane, answers_max: usize, deadline: Instant) -> Rpc<Call> {
         match self.transport.link(self.target, lane).conn(deadline).await {
             Ok(conn) => Ok(conn.call(self.group, answers_max)),
@@ -124,23 +126,23 @@ impl Peer {
         }
     }
 
-    /// One call, one answer, on the signal lane.
+    /// Performs a unary call on the signal channel.
     async fn ask(&self, body: Body, within: Duration) -> Rpc<Answer> {
         let deadline = Instant::now() + within;
         let asked = tokio::time::timeout_at(deadline, async {
             let mut call = self.open(Lane::Signal, 1, deadline).await?;
             call.send(body)
                 .await
-                .map_err(|_| failed("the connection ended"))?;
+                .map_err(|_| failed("the connection closed"))?;
             match call.answer().await {
                 Some(Answer::Failed(reason)) => Err(refused(&reason)),
                 Some(answer) => Ok(answer),
-                None => Err(failed("the connection ended")),
+                None => Err(failed("the connection closed")),
             }
         });
         asked
             .await
-            .unwrap_or_else(|_| Err(failed("no answer in time")))
+            .unwrap_or_else(|_| Err(failed("the request timed out")))
     }
 
     async fn session<'s, S>(&self, input: S) -> Rpc<BoxStream<'s, SessionItem>>
@@ -154,8 +156,9 @@ impl Peer {
         let call = match opened.await {
             Ok(call) => call,
             Err(error) => {
-                // openraft pauses after an error where it makes the next append, which nobody takes from it here. Of a
-                // peer that was removed the error comes at once, and without a pause for ever.
+                // openraft applies its backoff when it produces the next append, which is never
+                // requested on this path. Connecting to a removed peer fails immediately, so
+                // without this delay the retry would spin.
                 tokio::time::sleep_until(began + profile.dial_pause()).await;
                 self.has_paused.store(true, Ordering::Relaxed);
                 return Err(error);
@@ -202,7 +205,7 @@ impl RaftNetworkV2<Types> for Peer {
                     .map(wire::unary_append_answer)
                     .map_err(|error| unreadable(&error))
             }
-            _ => Err(nonsense("a heartbeat's answer")),
+            _ => Err(nonsense("unexpected response to a heartbeat")),
         }
     }
 
@@ -250,7 +253,7 @@ impl RaftNetworkV2<Types> for Peer {
             Answer::Transfer(answer) => {
                 wire::transfer_answer_from(answer).map_err(|error| unreadable(&error))
             }
-            _ => Err(nonsense("a transfer's answer")),
+            _ => Err(nonsense("unexpected response to a leadership transfer")),
         }
     }
 
@@ -271,7 +274,7 @@ impl RaftNetworkV2<Types> for Peer {
     fn backoff(&self) -> Option<Backoff> {
         let pause = self.transport.identity.profile.append_deadline();
         let has_paused = Arc::clone(&self.has_paused);
-        // A peer that is reached again gets its first append at once.
+        // If the backoff was already spent connecting, send the next append immediately.
         Some(Backoff::new(std::iter::repeat_with(
             move || match has_paused.swap(false, Ordering::Relaxed) {
                 true => Duration::ZERO,
@@ -284,7 +287,7 @@ impl RaftNetworkV2<Types> for Peer {
 fn vote_answer(answer: Answer) -> Rpc<VoteResponse<Types>> {
     match answer {
         Answer::Vote(answer) => wire::vote_answer_from(answer).map_err(|error| unreadable(&error)),
-        _ => Err(nonsense("a vote's answer")),
+        _ => Err(nonsense("unexpected response to a vote request")),
     }
 }
 
@@ -335,13 +338,14 @@ impl Peer {
             .send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence }))
             .await?;
         sending.until_unacked(0).await?;
-        // Installing it takes nothing of the connection.
+        // The peer does not need the connection to install the snapshot, so let the next transfer
+        // start.
         drop(turn);
         sending.finish().await.map(SnapshotResponse::new)
     }
 }
 
-/// A snapshot on its way.
+/// A snapshot transfer in progress.
 struct SnapshotSending {
     call: Call,
     unacked: usize,
@@ -351,8 +355,8 @@ impl SnapshotSending {
     async fn send(&mut self, body: Body) -> Rpc<()> {
         match tokio::time::timeout(SNAPSHOT_STILL_MAX, self.call.send(body)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(failed("the connection ended")),
-            Err(_) => Err(failed("the connection takes no more")),
+            Ok(Err(_)) => Err(failed("the connection closed")),
+            Err(_) => Err(failed("timed out waiting for space in the send queue")),
         }
     }
 
@@ -360,30 +364,30 @@ impl SnapshotSending {
         match tokio::time::timeout(SNAPSHOT_STILL_MAX, self.call.answer()).await {
             Ok(Some(Answer::Failed(reason))) => Err(refused(&reason)),
             Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err(failed("the connection ended")),
-            Err(_) => Err(failed("the snapshot stands still")),
+            Ok(None) => Err(failed("the connection closed")),
+            Err(_) => Err(failed("the snapshot transfer stalled")),
         }
     }
 
-    /// Waits until at most so many pieces are on the way.
+    /// Waits until at most `limit` chunks are unacknowledged.
     async fn until_unacked(&mut self, most: usize) -> Rpc<()> {
         while self.unacked > most {
             match self.answer().await? {
                 Answer::SnapshotAck(_) => self.unacked -= 1,
-                _ => return Err(nonsense("a snapshot's acknowledgement")),
+                _ => return Err(nonsense("unexpected response to a snapshot chunk")),
             }
         }
         Ok(())
     }
 
-    /// Waits until the receiver has installed it.
+    /// Waits until the receiver has installed the snapshot.
     async fn finish(&mut self) -> Rpc<Vote> {
         match self.answer().await? {
             Answer::Snapshot(answer) => {
                 let vote = answer.vote.map(wire::vote_from);
-                vote.ok_or_else(|| nonsense("a snapshot's answer"))
+                vote.ok_or_else(|| nonsense("snapshot response has no vote"))
             }
-            _ => Err(nonsense("a snapshot's answer")),
+            _ => Err(nonsense("unexpected response to a snapshot")),
         }
     }
 }

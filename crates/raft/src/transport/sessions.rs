@@ -1,7 +1,8 @@
-//! One append session: a pipeline of appends of one group to one peer.
-//! Promise: up to [`APPENDS_IN_FLIGHT_MAX`] appends are unanswered at a time, answers come in the
-//! order of the appends, and a session whose oldest append waits too long for what it weighs ends with an error.
-//! Not here: what is appended and from where (openraft's replication).
+//! An append session: pipelined appends from one group to one peer.
+//!
+//! Up to [`APPENDS_IN_FLIGHT_MAX`] appends are in flight, and responses arrive in the order of the
+//! appends. The session fails if the oldest append misses its deadline, which grows with the bytes
+//! in flight. openraft decides which entries to send.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -20,22 +21,23 @@ use super::{APPEND_BYTES_IN_FLIGHT_MAX, APPENDS_IN_FLIGHT_MAX};
 use crate::types::{LogId, Types};
 use crate::wire;
 
-/// What a session yields.
+/// The result of one append in a session.
 pub(crate) type SessionItem = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// Bytes a second that a link between nodes carries at the least. What is under way may take as long as that before its
-/// session is failed: a new connection over a wide-area link begins slowly, and one that is cut for it begins again.
+/// The minimum assumed bandwidth between nodes, in bytes per second, used to extend append
+/// deadlines. A new WAN connection is in TCP slow start, and closing it for being slow would only
+/// restart that phase.
 const LINK_BYTES_PER_S: u64 = 128 * 1024;
 
-/// An append that is not answered.
+/// An append that has been sent but not acknowledged.
 struct Sent {
     at: Instant,
-    /// Its answer is missed after this.
+    /// The deadline for the response.
     due: Instant,
     bytes: usize,
 }
 
-/// A session under way.
+/// An append session in progress.
 pub(crate) struct Session<S> {
     call: Call,
     input: S,
@@ -43,14 +45,15 @@ pub(crate) struct Session<S> {
     input_ended: bool,
     over: bool,
     sent: VecDeque<Sent>,
-    /// The end of the last append sent: for the planted bug that takes it for answered.
+    /// The last entry sent. Used only by the `CommitWithoutQuorum` mutant, which treats it as
+    /// acknowledged.
     sent_to: Option<LogId>,
     bytes: usize,
     answer_within: Duration,
     timer: Pin<Box<Sleep>>,
 }
 
-/// What happens next in a session.
+/// The next event to handle in a session.
 enum Event {
     Answer(Option<Answer>),
     Input(Option<AppendEntriesRequest<Types>>),
@@ -73,7 +76,7 @@ impl<S> Session<S> {
         }
     }
 
-    /// The answers of the session, in order.
+    /// Converts the session into a stream of responses, in the order of the appends.
     pub(crate) fn answers<'s>(self) -> impl Stream<Item = SessionItem> + Send + 's
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 's,
@@ -95,7 +98,8 @@ impl<S> Session<S> {
                     self.input_ended = true;
                     None
                 }
-                // Answers come in the order of the appends.
+                // Acknowledge locally only if nothing is in flight, so that responses stay in
+                // order.
                 Event::Input(Some(append)) => match self.held.turn(append, self.sent.is_empty()) {
                     Turn::Answered(end) => Some(Ok(Ok(Some(end)))),
                     Turn::Sent(append) => self.send(&append).await.err().map(Err),
@@ -153,10 +157,10 @@ impl<S> Session<S> {
                 self.bytes += bytes;
                 Ok(())
             }
-            Ok(Err(_)) => Err(failed("the connection ended")),
+            Ok(Err(_)) => Err(failed("the connection closed")),
             Err(_) => {
                 self.call.cut_if_silent_since(at);
-                Err(failed("the connection takes no more"))
+                Err(failed("timed out waiting for space in the send queue"))
             }
         }
     }
@@ -165,7 +169,7 @@ impl<S> Session<S> {
         match answer {
             Some(Answer::Append(mut answer)) => {
                 let Some(sent) = self.sent.pop_front() else {
-                    return Err(failed("an answer to no append"));
+                    return Err(failed("received a response with no append in flight"));
                 };
                 self.bytes -= sent.bytes;
                 if let Some(pb::append_answer::Outcome::Conflict(_)) = answer.outcome {
@@ -176,12 +180,13 @@ impl<S> Session<S> {
                     .map_err(|error| RPCError::Network(NetworkError::new(&error)))
             }
             Some(Answer::Failed(reason)) => Err(refused(&reason)),
-            Some(_) => Err(failed("an answer of another kind")),
-            None => Err(failed("the connection ended")),
+            Some(_) => Err(failed("unexpected response to an append")),
+            None => Err(failed("the connection closed")),
         }
     }
 
-    /// The timer runs ahead of the oldest append; it is set again until that one is too old.
+    /// Returns an error if the oldest append has missed its deadline. The timer can fire early, in
+    /// which case it is reset to that deadline.
     fn on_timer(&mut self) -> Option<RPCError<Types>> {
         let oldest = self.sent.front()?;
         if Instant::now() < oldest.due {
@@ -189,21 +194,21 @@ impl<S> Session<S> {
             return None;
         }
         self.call.cut_if_silent_since(oldest.at);
-        Some(failed("the oldest append has no answer"))
+        Some(failed("the oldest append timed out"))
     }
 }
 
-/// How long so many bytes may be on the way beyond the time of an answer.
+/// Returns the time needed to transfer `bytes` at the minimum assumed bandwidth.
 fn on_the_way(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1_000 / LINK_BYTES_PER_S)
 }
 
-/// A fault of the connection, tried again soon.
+/// Builds a network error, which openraft retries promptly.
 pub(crate) fn failed(reason: &str) -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string(reason))
 }
 
-/// The peer does not take calls of this group; tried again after a pause.
+/// Builds the error for a call that the peer rejected, which openraft retries after a backoff.
 pub(crate) fn refused(reason: &pb::Failed) -> RPCError<Types> {
     let text = format!("{}: {}", reason.reason().as_str_name(), reason.detail);
     RPCError::Unreachable(Unreachable::from_string(text))

@@ -1,6 +1,7 @@
-//! One stream at a time: who may talk, how many appends are under way, when a session fails.
-//! Promise: the far side is a stub, so that each claim is about the transport alone.
-//! Not here: groups (`cluster_test`).
+//! Tests of a single peer stream: the handshake, append pipelining and session timeouts.
+//!
+//! The remote side is a stub, so only the transport is under test. Whole groups are tested in
+//! `cluster_test`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,7 +28,7 @@ use crate::testing::{PATIENCE, identity, listen, member, port, serve};
 use crate::types::{Body, Entry, Types, Vote};
 use crate::{Directory, Host, Members, Profile, wire};
 
-/// A far side that answers appends only once enough of them are unanswered.
+/// A stub peer that withholds its responses until `respond_after` appends are pending.
 struct Hoarder {
     answer_from: usize,
     held_max: watch::Sender<usize>,
@@ -77,7 +78,7 @@ impl Inbound for Hoarder {
         _begin: pb::SnapshotBegin,
         pieces: mpsc::Receiver<Piece>,
     ) -> BoxStream<'static, Answer> {
-        // Taken and never answered.
+        // Accept the snapshot but never respond.
         futures::stream::once(async move {
             let _pieces = pieces;
             std::future::pending().await
@@ -105,7 +106,7 @@ fn append() -> AppendEntriesRequest<Types> {
     }
 }
 
-/// An append of one entry with so many bytes.
+/// Builds an append with one entry of the given size.
 fn heavy(bytes: usize) -> AppendEntriesRequest<Types> {
     let command = pb::entry_body::Kind::Command(vec![0; bytes].into());
     let body = pb::EntryBody {
@@ -118,7 +119,7 @@ fn heavy(bytes: usize) -> AppendEntriesRequest<Types> {
     }
 }
 
-/// Node 1 and node 2 on one network; node 2 serves.
+/// Two nodes on one network. Node 1 is the client and node 2 is the server.
 pub(super) struct Pair {
     pub(super) near: Host,
     pub(super) far: Host,
@@ -164,7 +165,7 @@ impl Pair {
     async fn opened(&self) -> connect::Opened {
         match connect::open(&self.near.transport, 2, Lane::Signal).await {
             Ok(opened) => opened,
-            Err(error) => panic!("not welcome: {error}"),
+            Err(error) => panic!("failed to connect: {error}"),
         }
     }
 }
@@ -173,7 +174,7 @@ async fn refused(near: Identity, far: Identity) -> &'static str {
     let pair = pair(near, far).await;
     match connect::open(&pair.near.transport, 2, Lane::Signal).await {
         Err(ConnectError::Refused { reason, .. }) => reason,
-        Err(error) => panic!("another error: {error}"),
+        Err(error) => panic!("unexpected error: {error}"),
         Ok(_) => "nothing",
     }
 }
@@ -191,7 +192,7 @@ async fn a_node_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_not_the_one_meant_refuses() {
+async fn connection_to_the_wrong_node_is_refused() {
     assert_eq!(
         refused(identity(1), identity(3)).await,
         "REFUSED_REASON_OTHER_NODE"
@@ -211,12 +212,12 @@ async fn a_node_with_another_profile_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_meant_is_welcome() {
+async fn connection_to_the_expected_node_is_accepted() {
     assert_eq!(refused(identity(1), identity(2)).await, "nothing");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_node_is_refused_and_told_what_to_do() {
+async fn removed_node_is_refused_with_instructions() {
     let pair = pair(identity(1), identity(2)).await;
     pair.far
         .transport
@@ -224,7 +225,7 @@ async fn a_removed_node_is_refused_and_told_what_to_do() {
         .set_members(members(&[2, 3], 3));
     let answer = connect::open(&pair.near.transport, 2, Lane::Append).await;
     let Err(ConnectError::Refused { reason, detail, .. }) = answer else {
-        panic!("it was heard")
+        panic!("the removed node was not refused")
     };
     assert_eq!(reason, "REFUSED_REASON_NO_MEMBER");
     assert!(
@@ -234,14 +235,14 @@ async fn a_removed_node_is_refused_and_told_what_to_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_removed_while_it_is_connected_is_heard_no_more() {
+async fn removing_a_node_closes_its_stream() {
     let pair = pair(identity(1), identity(2)).await;
     let directory = &pair.far.transport.directory;
     directory.set_members(members(&[1, 2, 3], 3));
     let mut opened = pair.opened().await;
     directory.set_members(members(&[2, 3], 3));
     let end = tokio::time::timeout(PATIENCE, opened.incoming.message());
-    let end = end.await.expect("it ends in time");
+    let end = end.await.expect("the stream did not close");
     assert!(matches!(end, Ok(None) | Err(_)), "{end:?}");
     assert!(matches!(
         connect::open(&pair.near.transport, 2, Lane::Signal).await,
@@ -250,7 +251,7 @@ async fn a_node_that_is_removed_while_it_is_connected_is_heard_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_newer_than_the_list_of_members_is_heard_about_the_group_that_holds_it_alone() {
+async fn node_newer_than_member_list_may_only_call_the_control_group() {
     let pair = pair(identity(1), identity(2)).await;
     let directory = &pair.far.transport.directory;
     directory.set_members(members(&[], 0));
@@ -273,7 +274,7 @@ async fn a_node_newer_than_the_list_of_members_is_heard_about_the_group_that_hol
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_was_silent_is_reached_within_a_quarter_of_a_second_whenever_it_is_back() {
+async fn unreachable_peer_is_reconnected_within_250_ms_of_returning() {
     let pair = pair(identity(1), identity(2)).await;
     for silent_ms in (1_000..2_000).step_by(70) {
         pair.network.cut();
@@ -293,7 +294,7 @@ async fn a_peer_that_was_silent_is_reached_within_a_quarter_of_a_second_whenever
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_is_back_when_its_dialling_nearly_ends_has_time_to_answer() {
+async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
     let Pair {
         near,
         far,
@@ -301,7 +302,7 @@ async fn a_peer_that_is_back_when_its_dialling_nearly_ends_has_time_to_answer() 
         server,
     } = pair(identity(1), identity(2)).await;
     server.abort();
-    // The port is free once the task is gone.
+    // The port is released once the task has exited.
     let _ = server.await;
     let listener = network.listen(([127, 0, 0, 1], port(2)).into()).await;
     network.cut();
@@ -310,7 +311,7 @@ async fn a_peer_that_is_back_when_its_dialling_nearly_ends_has_time_to_answer() 
         tokio::time::sleep(within * 3 / 4).await;
         network.mend();
         tokio::time::sleep(within / 2).await;
-        // It goes on when its handle is gone.
+        // The server keeps running after its handle is dropped.
         drop(serve(&far, listener.unwrap()));
     };
     let opening = connect::open(&near.transport, 2, Lane::Signal);
@@ -319,23 +320,23 @@ async fn a_peer_that_is_back_when_its_dialling_nearly_ends_has_time_to_answer() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_ends_with_its_peer() {
+async fn link_closes_when_its_peer_is_removed() {
     let pair = pair(identity(1), identity(2)).await;
     let link = pair.near.transport.link(2, Lane::Signal);
     let deadline = || Instant::now() + PATIENCE;
     assert!(link.conn(deadline()).await.is_ok());
     let directory = &pair.near.transport.directory;
     directory.set_members(members(&[1], 2));
-    // Its keeper has to run once; then the connection is gone and nothing dials anew.
+    // Let the link task run once. It closes the connection and does not reconnect.
     tokio::task::yield_now().await;
     let Err(error) = link.conn(deadline()).await else {
-        panic!("it goes on")
+        panic!("the link is still connected")
     };
     assert!(error.to_string().contains("removed"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_was_removed_is_not_asked_again_without_a_pause() {
+async fn appends_to_a_removed_peer_back_off() {
     let pair = pair(identity(1), identity(2)).await;
     let mut peers = Peers::new(pair.near.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
@@ -351,8 +352,8 @@ async fn a_peer_that_was_removed_is_not_asked_again_without_a_pause() {
     assert!(began.elapsed() >= 3 * Profile::Lan.dial_pause());
 }
 
-/// Sends frames of `body` under one call number each until one is answered; gives its number and
-/// the answer.
+/// Sends `body` under successive call IDs until a response arrives, and returns that call's ID and
+/// response.
 async fn first_answer(
     opened: &mut connect::Opened,
     body: pb::exchange_request::Body,
@@ -381,7 +382,7 @@ async fn first_answer(
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_and_snapshots_beyond_their_bounds_are_refused_and_the_stream_lives_on() {
+async fn calls_and_snapshots_over_the_limit_are_rejected_without_closing_the_stream() {
     use pb::exchange_request::Body;
     let vote = Body::Vote(pb::VoteCall::default());
     let begin = Body::SnapshotBegin(pb::SnapshotBegin::default());
@@ -401,7 +402,7 @@ async fn calls_and_snapshots_beyond_their_bounds_are_refused_and_the_stream_live
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_appends_are_under_way_at_once_and_all_are_answered() {
+async fn appends_are_pipelined_and_all_acknowledged() {
     let pair = pair(identity(1), identity(2)).await;
     let far = hoarder(5);
     pair.far.transport.serve(7, far.clone());
@@ -422,14 +423,14 @@ async fn many_appends_are_under_way_at_once_and_all_are_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_whose_oldest_append_has_no_answer_for_two_heartbeats_fails() {
+async fn session_fails_after_two_heartbeats_without_a_response() {
     let waited = unanswered_for([append()]).await;
     assert!(waited >= Profile::Lan.append_deadline() && waited < Profile::Lan.election_max());
 }
 
-/// Four seconds at 128 KiB/s.
+/// 512 KiB takes four seconds at the minimum assumed bandwidth of 128 KiB/s.
 #[tokio::test(start_paused = true)]
-async fn an_append_that_weighs_much_and_what_stands_behind_it_have_the_time_to_arrive() {
+async fn append_deadline_grows_with_the_bytes_in_flight() {
     for appends in [
         vec![heavy(512 << 10)],
         vec![heavy(256 << 10), heavy(256 << 10)],
@@ -441,7 +442,7 @@ async fn an_append_that_weighs_much_and_what_stands_behind_it_have_the_time_to_a
     }
 }
 
-/// How long a session waits for the first answer to these before it fails.
+/// Returns how long a session takes to fail when the peer never responds to `appends`.
 async fn unanswered_for(
     appends: impl IntoIterator<Item = AppendEntriesRequest<Types>>,
 ) -> Duration {
@@ -494,14 +495,14 @@ async fn a_heartbeat_does_not_wait_behind_appends() {
     let answered = tokio::select! {
         biased;
         answer = beating => answer,
-        answer = stuck.next() => panic!("the append came first: {answer:?}"),
+        answer = stuck.next() => panic!("the append completed before the heartbeat: {answer:?}"),
     };
     assert!(answered.unwrap().is_ok());
     assert_eq!(far.heartbeats.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vote_that_nobody_answers_is_an_error() {
+async fn unanswered_vote_request_returns_an_error() {
     let pair = pair(identity(1), identity(2)).await;
     pair.far.transport.serve(7, hoarder(1));
     let mut peers = Peers::new(pair.near.transport.clone(), 7);
@@ -515,7 +516,7 @@ async fn a_vote_that_nobody_answers_is_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_does_not_run_there_is_an_error_and_the_stream_lives_on() {
+async fn call_to_unknown_group_fails_without_closing_the_stream() {
     let pair = pair(identity(1), identity(2)).await;
     let mut peers = Peers::new(pair.near.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;

@@ -1,34 +1,34 @@
-//! The picture of what an offer costs, as SVG.
-//! Promise: both axes of counts are logarithmic, so that what grows with the logarithm is a straight line, and what grows faster
-//! bends up.
-//! Not here: measuring it (`decision`).
+//! Draws the results of the `decision` benchmark as an SVG chart.
+//!
+//! Both count axes are logarithmic, so logarithmic growth appears as a straight line and anything
+//! faster curves upward.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What an offer may cost with 1,000 agents and 10,000 who wait, in microseconds.
+/// The target time per offer with 1,000 agents and 10,000 waiting customers, in microseconds.
 const GOAL_US: f64 = 20.0;
-/// Where the picture is written: beside what else was built.
+/// The output path of the chart, in Cargo's target directory.
 const FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/decision.svg");
-/// Width and height of one half, and its margin.
+/// The width and height of one panel.
 const SIZE: (f64, f64) = (600.0, 420.0);
 const MARGIN: f64 = 60.0;
 const COLOURS: [&str; 4] = ["#0969da", "#2a9d4a", "#e16f24", "#8250df"];
 
-/// What one offer costs in one cell.
+/// The measured time per offer for one cell size.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
-    /// Agents who are logged in.
+    /// The number of logged-in agents.
     pub agents: u64,
-    /// Customers who wait.
+    /// The number of waiting customers.
     pub waiting: u64,
-    /// In microseconds.
+    /// The time per offer, in microseconds.
     pub us: f64,
 }
 
 impl Cost {
-    /// With so many agents and customers who wait, the median of batches with so many offers each; `None` where nothing was
-    /// measured.
+    /// Computes the median time per offer from the durations of batches of `batch` offers each.
+    /// Returns `None` if there are no measurements.
     pub fn of(
         (agents, waiting): (u64, u64),
         mut took: Vec<Duration>,
@@ -44,39 +44,40 @@ impl Cost {
     }
 }
 
-/// Writes the picture and says where.
+/// Writes the chart and prints its path.
 pub fn draw(costs: &[Cost]) {
-    std::fs::write(FILE, svg(costs, GOAL_US)).expect("the folder is cargo's own");
-    println!("{FILE} shows what an offer costs");
+    std::fs::write(FILE, svg(costs, GOAL_US)).expect("Cargo's target directory is writable");
+    println!("wrote the offer latency chart to {FILE}");
 }
 
-/// One half of the picture.
+/// One panel of the chart.
 struct Half<'t> {
     left: f64,
     title: &'t str,
-    /// What each line is of.
+    /// The unit shown in each series label.
     each: &'t str,
-    /// The top of the scale, in microseconds.
+    /// The maximum of the y-axis, in microseconds.
     most_us: f64,
-    /// By line, counts with what they cost.
+    /// The points (count, microseconds) of each series.
     lines: BTreeMap<u64, Vec<(u64, f64)>>,
 }
 
-/// The costs by how many wait, and beside it by how many agents there are, with a line at the goal.
+/// Renders two panels, time per offer by queue length and by number of agents, each with a line at
+/// the target.
 fn svg(costs: &[Cost], goal_us: f64) -> String {
     let most_us = 1.1 * costs.iter().map(|cost| cost.us).fold(goal_us, f64::max);
     let mut halves = [
         Half {
             left: 0.0,
-            title: "by customers who wait",
+            title: "by waiting customers",
             each: "agents",
             most_us,
             lines: BTreeMap::new(),
         },
         Half {
             left: SIZE.0,
-            title: "by agents who are logged in",
-            each: "wait",
+            title: "by logged-in agents",
+            each: "waiting",
             most_us,
             lines: BTreeMap::new(),
         },
@@ -107,7 +108,7 @@ impl Half<'_> {
         let least = decades(counts().min().unwrap_or(1));
         let most = decades(counts().max().unwrap_or(1)).max(least + 1.0);
         let share = (decades(count) - least) / (most - least);
-        // Names of lines stand behind their ends.
+        // Leave room for the series labels at the right end of each line.
         self.left + MARGIN + (SIZE.0 - 2.5 * MARGIN) * share
     }
 
@@ -119,7 +120,7 @@ impl Half<'_> {
         let (from, to) = (self.left + MARGIN, self.left + SIZE.0 - MARGIN);
         let goal = self.y(goal_us);
         let mut drawn = vec![
-            text((from, 24.0), &format!("one offer in us, {}", self.title)),
+            text((from, 24.0), &format!("time per offer in us, {}", self.title)),
             format!(
                 "<line x1=\"{from:.1}\" x2=\"{to:.1}\" y1=\"{goal:.1}\" y2=\"{goal:.1}\" stroke=\"#d1242f\" stroke-dasharray=\"4,4\"/>"
             ),

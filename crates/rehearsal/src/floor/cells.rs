@@ -1,6 +1,8 @@
-//! One cell with its leader's duties: the place in its log, the next tick, the router's next look.
-//! Promise: a duty is noted once, as a leader has one entry of each kind under way.
-//! Not here: who moves it (`floor`).
+//! A simulated cell and its leader's bookkeeping: the log index, the next tick and the next router
+//! poll.
+//!
+//! At most one tick and one poll are pending at a time, as on a real leader. The parent module
+//! drives the cell.
 
 use std::sync::Arc;
 
@@ -16,41 +18,41 @@ use domain::plan::{FloorPlan, VersionedPlan};
 use router::Errands;
 use router::step::{Came, Router};
 
-/// The version of the only floor plan.
+/// The version of the run's only routing configuration.
 pub(super) const PLAN: PlanVersion = PlanVersion(1);
-/// What has ended leaves after so many ticks.
+/// Number of ticks between archiving ended conversations.
 const ARCHIVED_EVERY: u32 = 256;
 
-/// A cell.
+/// A cell's state machine together with its leader's state.
 pub(super) struct Seat {
     pub(super) cell: Cell,
     pub(super) router: Router,
-    /// What the cell has to say to others.
+    /// Pending messages from this cell to other cells.
     pub(super) errands: Errands,
-    /// All other cells.
+    /// The IDs of all other cells.
     pub(super) others: Vec<CellId>,
-    /// When the router looked last.
+    /// When the router was last polled.
     pub(super) looked_ms: u64,
-    /// Entries after which a rule of the machine did not hold.
+    /// Number of entries after which a state machine invariant was violated.
     pub(super) broken: u64,
-    /// Judges each entry, where somebody wants to know.
+    /// Checks invariants after each entry, if enabled.
     watch: Option<Watch>,
     look_ms: Option<u64>,
     tick_ms: Option<u64>,
     ticks: u32,
 }
 
-/// The id of the cell at a place.
+/// Returns the ID of the cell at a zero-based index.
 pub(super) fn id(place: usize) -> CellId {
     CellId(place as u32 + 1)
 }
 
-/// The place of a cell.
+/// Returns the zero-based index of a cell.
 pub(super) fn place(id: CellId) -> usize {
     id.0 as usize - 1
 }
 
-/// The first entry: the floor plan.
+/// Returns the first command of a cell's log, which adopts the routing configuration.
 pub(super) fn first(plan: Arc<FloorPlan>) -> Command {
     Command::AdoptPlan(VersionedPlan {
         version: PLAN,
@@ -74,7 +76,7 @@ impl Seat {
         }
     }
 
-    /// From here on the machine's rules are judged after each entry.
+    /// Enables invariant checks after every later entry.
     pub(super) fn watch(&mut self) {
         self.watch = Some(Watch::begin(self.cell.state()));
     }
@@ -94,7 +96,7 @@ impl Seat {
         (entry, applied)
     }
 
-    /// When the leader is to tick, where that is not noted yet.
+    /// Returns the time of the next tick, unless one is already scheduled by then.
     pub(super) fn next_tick(&mut self, now_ms: u64) -> Option<u64> {
         let at_ms = self.cell.next_deadline()?.0.max(now_ms);
         let is_earlier = self.tick_ms.is_none_or(|noted| at_ms < noted);
@@ -104,7 +106,8 @@ impl Seat {
         })
     }
 
-    /// Whether it is the noted tick that is due.
+    /// Consumes the scheduled tick and returns true if it is due at `now_ms`. Returns false for a
+    /// superseded tick.
     pub(super) fn ticks(&mut self, now_ms: u64) -> bool {
         let due = self.tick_ms == Some(now_ms);
         if due {
@@ -114,7 +117,8 @@ impl Seat {
         due
     }
 
-    /// Lets go what was sealed, now and then.
+    /// Returns a command that archives sealed conversations, once every `ARCHIVE_EVERY_TICKS`
+    /// ticks.
     pub(super) fn archived(&mut self) -> Option<Command> {
         if self.ticks < ARCHIVED_EVERY {
             return None;
@@ -135,7 +139,7 @@ impl Seat {
         }))
     }
 
-    /// Whether the router's look at this time is to be noted.
+    /// Records a router poll at `at_ms` and returns true, unless one is already scheduled by then.
     pub(super) fn wakes(&mut self, at_ms: u64) -> bool {
         let is_earlier = self.look_ms.is_none_or(|noted| at_ms < noted);
         if is_earlier {
@@ -144,7 +148,8 @@ impl Seat {
         is_earlier
     }
 
-    /// Whether it is the noted look that is due.
+    /// Consumes the scheduled router poll and returns true if it is due at `now_ms`. Returns false
+    /// for a superseded poll.
     pub(super) fn looks(&mut self, now_ms: u64) -> bool {
         let due = self.look_ms == Some(now_ms);
         if due {
@@ -153,14 +158,14 @@ impl Seat {
         due
     }
 
-    /// Whether work waits for which another cell could be asked.
+    /// Returns true if any waiting conversation is eligible for a remote agent request.
     pub(super) fn has_claimable(&self) -> bool {
         let mut lines = self.cell.state().claimable();
         lines.any(|(_, mut line)| line.next().is_some())
     }
 }
 
-/// What an answer to a claim is logged as.
+/// Returns the command that logs the response to a remote agent request.
 pub(super) fn answered(offer: OfferId, answer: &ClaimAnswer) -> Command {
     Command::ClaimAnswered(ClaimAnswered {
         offer,
@@ -168,7 +173,7 @@ pub(super) fn answered(offer: OfferId, answer: &ClaimAnswer) -> Command {
     })
 }
 
-/// What became of an act that is over with its entry.
+/// Converts the reply to a single-entry router action into its outcome.
 pub(super) fn done(reply: &Reply) -> Came {
     match reply {
         Ok(_) => Came::Done,

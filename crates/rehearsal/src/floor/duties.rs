@@ -1,6 +1,7 @@
-//! Agents who come, pause and go, and supervisors who pause queues and put agents into other groups.
-//! Promise: whoever goes ends the present work first, as people do.
-//! Not here: who is there when (`people`).
+//! Simulates agents logging in, pausing and logging out, and supervisors pausing queues and
+//! reassigning agents.
+//!
+//! An agent finishes their current work before logging out. The schedule comes from `workload`.
 
 use domain::cell::command::{Command, Intent, LogIn, LogOut, QueueAct, SetGroup, SetIntent};
 use domain::ids::{DeviceId, LogIndex, StaffId};
@@ -21,7 +22,7 @@ impl Floor<'_> {
             true => Command::PauseQueue(act),
             false => Command::ResumeQueue(act),
         };
-        // Another plan may lack the queue.
+        // The queue may not exist in a changed routing configuration.
         let _ = self.log(pause.cell, command);
     }
 
@@ -35,7 +36,8 @@ impl Floor<'_> {
             group: grouped.group.clone(),
             why: String::new(),
         };
-        // Whoever has left is in the plan's group by that alone, and another plan may lack a skill.
+        // Refusals are harmless: logging out already resets the assignment, and a changed routing
+        // configuration may lack the skill.
         let _ = self.log(agent.cell, Command::SetGroup(set));
     }
 
@@ -54,7 +56,7 @@ impl Floor<'_> {
                 let log_in = LogIn {
                     agent: agent.name.clone(),
                     request_id: self.request(),
-                    device: DeviceId::new("desk").expect("a name"),
+                    device: DeviceId::new("desk").expect("the name is valid"),
                     session: None,
                     intent,
                     site: agent.site.clone(),
@@ -74,7 +76,7 @@ impl Floor<'_> {
         };
         match duty.turn {
             Turn::Begins | Turn::Stops => drop(self.log(agent.cell, Command::SetIntent(set))),
-            // Whoever goes takes the offer that is open, and ends the present work.
+            // A departing agent still takes an open offer and finishes their current work.
             Turn::Pauses | Turn::Leaves if wants_work => {
                 let _ = self.log(agent.cell, Command::SetNextStatus(set));
             }
@@ -86,7 +88,7 @@ impl Floor<'_> {
         }
     }
 
-    /// Logs out who goes and has nothing left to do.
+    /// Logs out departing agents who have no work left.
     pub(super) fn see_off(&mut self, cell: usize) {
         if self.leaving.is_empty() {
             return;
@@ -117,9 +119,9 @@ impl Floor<'_> {
     }
 }
 
-/// Who steers the floor, where the reason does not matter.
+/// Returns the supervisor ID used for all simulated supervisor actions.
 pub(super) fn supervisor() -> StaffId {
-    StaffId::new("supervisor").expect("a name")
+    StaffId::new("supervisor").expect("the name is valid")
 }
 
 fn off_duty() -> Intent {

@@ -1,6 +1,7 @@
-//! What customers would be told of their wait, and whether it held.
-//! Promise: told as the owner's streams tell it: from a walk along the line that is good for a second.
-//! Not here: the estimate (`router`).
+//! The estimated wait times (EWT) that customers would be quoted, and their accuracy.
+//!
+//! As on a real leader, estimates come from a queue scan that is cached for one second. The
+//! estimator itself is in the `router` crate.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use domain::ids::{CellTime, QueueId};
 use router::line::{Recent, kept};
 use router::wait::Pace;
 
-/// How long a walk along a line is good for.
+/// How long a queue scan is cached, in milliseconds.
 const WALK_MS: u64 = 1_000;
 
-/// The lines of one cell.
+/// The wait time estimators of one cell, by queue.
 #[derive(Default)]
 pub(super) struct Lines(BTreeMap<QueueId, Line>);
 
@@ -24,7 +25,7 @@ struct Line {
 }
 
 impl Lines {
-    /// How fast a line moves; `None` where nobody is there.
+    /// Returns the rate at which a queue is moving, or `None` if it has no agents.
     pub(super) fn pace(&mut self, state: &State, queue: &QueueId) -> Option<Pace> {
         let line = self.0.entry(queue.clone()).or_default();
         let now = state.now();
@@ -37,14 +38,14 @@ impl Lines {
 }
 
 impl Lines {
-    /// What came of a quote moves the next ones.
+    /// Feeds back whether an estimate was met, to calibrate later ones.
     pub(super) fn learn(&mut self, queue: &QueueId, kept: bool) {
         let line = self.0.get_mut(queue);
         line.into_iter().for_each(|line| line.recent.learn(kept));
     }
 }
 
-/// What came of what was told.
+/// Counts of wait time estimates that were met and missed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Quotes {
     kept: u64,
@@ -52,7 +53,8 @@ pub(super) struct Quotes {
 }
 
 impl Quotes {
-    /// Whether a quote was kept, if that can be told.
+    /// Records whether an estimate was met and returns the result, or `None` if that cannot be
+    /// determined.
     pub(super) fn count(&mut self, told_ms: u64, waited_ms: u64, is_served: bool) -> Option<bool> {
         let kept = kept(waited_ms <= told_ms, is_served)?;
         self.kept += u64::from(kept);
@@ -60,7 +62,7 @@ impl Quotes {
         Some(kept)
     }
 
-    /// The share that was kept.
+    /// Returns the fraction of estimates that were met.
     pub(super) fn hit_rate(&self) -> f64 {
         self.kept as f64 / (self.kept + self.missed).max(1) as f64
     }

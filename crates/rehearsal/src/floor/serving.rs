@@ -1,7 +1,8 @@
-//! Customers and the agents who are asked for them: what people do until a conversation has ended.
-//! Promise: they do what the course of the conversation says, and what is usual where it says no more. What comes of it is
-//! the machines' part.
-//! Not here: who comes when, and with which course (`people`), agents' hours (`duties`).
+//! Simulates what customers and agents do during a conversation, from the first offer to wrap-up.
+//!
+//! They follow the conversation's script, and use default behavior where it ends. The state
+//! machines determine the consequences. Arrivals and scripts come from `workload`, and agent
+//! schedules are handled in `staffing`.
 
 use domain::cell::command::{
     Accept, Actor, AgentTarget, Close, Command, CustomerPresence, Decline, OfferRef, OwnerAct,
@@ -17,7 +18,7 @@ use super::{Event, Floor, cells};
 use crate::figures::Outcome;
 use crate::people::{Answer, Course, Deed, Says};
 
-/// An agent who was asked.
+/// An offer and the response that the agent will give.
 pub(super) struct Asked {
     customer: usize,
     offer: OfferRef,
@@ -26,7 +27,7 @@ pub(super) struct Asked {
     says: Says,
 }
 
-/// Where a customer stands.
+/// The state of a simulated customer.
 #[derive(Clone, Copy)]
 pub(super) enum Stands {
     Away,
@@ -34,28 +35,29 @@ pub(super) enum Stands {
     Served(Served),
 }
 
-/// A conversation that an agent has.
+/// A conversation that is assigned to an agent.
 #[derive(Clone, Copy)]
 pub(super) struct Served {
     conversation: ConversationId,
     owner_epoch: OwnerEpoch,
     session: Session,
-    /// By place.
+    /// The index of the agent.
     agent: usize,
-    /// Since when the agent has been busy with it, from being asked on; `None` while it is on hold.
+    /// When the agent became busy with the conversation, counted from the offer. `None` while it is
+    /// on hold.
     busy_from_ms: Option<u64>,
 }
 
-/// How far a conversation has come in its course.
+/// A conversation's position in its script.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Progress {
-    /// Agents who were asked.
+    /// The number of offers made so far.
     asked: usize,
-    /// Stretches that are over: with an even number the conversation waits.
+    /// The number of completed segments. An even number means that the conversation is waiting.
     stretch: usize,
 }
 
-/// What somebody does with a customer's conversation, unless that stretch of it is over by then.
+/// A scheduled action on a customer's conversation. It is skipped if its segment has already ended.
 pub(super) struct Doing {
     customer: usize,
     stretch: usize,
@@ -68,7 +70,7 @@ impl<'p> Floor<'p> {
         people.courses.get(at)
     }
 
-    /// A stretch of a conversation begins: notes what is done in it.
+    /// Starts the next segment of a conversation and schedules its actions.
     pub(super) fn begin_stretch(&mut self, at: usize) {
         let stretch = self.progress[at].stretch;
         let course = self.course(at);
@@ -79,7 +81,8 @@ impl<'p> Floor<'p> {
                     self.note(at, act.after_ms, act.deed.clone());
                 }
             }
-            // The first wait ends with the customer's patience.
+            // The first wait ends when the customer's patience runs out, which was scheduled on
+            // arrival.
             None if stretch == 0 => {}
             None if stretch.is_multiple_of(2) => {
                 self.note(at, customer.patience_ms, Deed::Leaves);
@@ -103,7 +106,7 @@ impl<'p> Floor<'p> {
         self.agenda.note(at_ms, Event::Does(Box::new(doing)));
     }
 
-    /// The customer's patience is over.
+    /// Handles a customer running out of patience during the first wait.
     pub(super) fn leaves(&mut self, at: usize) {
         let Stands::Waits(conversation) = self.stands[at] else {
             return;
@@ -125,7 +128,7 @@ impl<'p> Floor<'p> {
         self.goes(at);
     }
 
-    /// The customer ends the conversation, whoever has it.
+    /// Has the customer close the conversation, whether it is waiting or assigned.
     fn goes(&mut self, at: usize) {
         match self.stands[at] {
             Stands::Away => {}
@@ -148,13 +151,13 @@ impl<'p> Floor<'p> {
         let _ = self.log(cells::place(conversation.cell), Command::Close(close));
     }
 
-    /// The first wait is over: with an agent, or because the customer has left.
+    /// Records the end of the first wait: answered by `agent`, or abandoned if `None`.
     fn over(&mut self, at: usize, agent: Option<usize>) {
         let customer = self.people.customers[at];
         let waited_ms = self.now_ms - customer.at_ms;
         let waited_ms = match agent {
             Some(_) => waited_ms,
-            // Who left silently had left before the machine gave up waiting.
+            // A customer who left silently did so before the abandon timeout fired.
             None => waited_ms.min(customer.patience_ms),
         };
         self.played.outcomes[at] = Outcome { waited_ms, agent };
@@ -167,7 +170,7 @@ impl<'p> Floor<'p> {
         }
     }
 
-    /// An agent is shown an offer.
+    /// Schedules an agent's response to a new offer.
     pub(super) fn offered(&mut self, made: &OfferMade) {
         let cell = cells::place(made.conversation.cell);
         let state = self.cells[cell].cell.state();
@@ -201,7 +204,7 @@ impl<'p> Floor<'p> {
         self.agenda.note(at_ms, Event::Answers(Box::new(asked)));
     }
 
-    /// What the next agent does who is asked for this customer.
+    /// Returns the response to the next offer of this customer's conversation.
     fn next_answer(&mut self, customer: usize) -> Answer {
         let nth = self.progress[customer].asked;
         self.progress[customer].asked += 1;
@@ -257,7 +260,7 @@ impl<'p> Floor<'p> {
         }
     }
 
-    /// Who speaks for our side, with the conversation.
+    /// Returns the customer's conversation and its assigned agent, if it has one.
     fn owner(&self, at: usize) -> Option<(ConversationId, Actor)> {
         let Stands::Served(served) = self.stands[at] else {
             return None;
@@ -336,7 +339,7 @@ impl<'p> Floor<'p> {
         }
     }
 
-    /// The cell that answers for an agent, where it is another one than that of the customer's conversation.
+    /// Returns the agent's home cell if it differs from the cell of the customer's conversation.
     fn cell_elsewhere(&self, at: usize, agent: &AgentId) -> Option<CellId> {
         let place = *self.names.get(agent)?;
         let home = cells::id(self.people.agents[place].cell);
@@ -344,7 +347,8 @@ impl<'p> Floor<'p> {
         (home != here).then_some(home)
     }
 
-    /// Passes a conversation on, or takes it back to its line. Where nobody takes it, whoever has it ends it as usual.
+    /// Transfers a conversation, or requeues it if `target` is `None`. If that is refused, the
+    /// current agent closes it after the normal handle time.
     fn pass_on(&mut self, at: usize, target: Option<Target>) {
         let Some(conversation) = self.conversation(at) else {
             return;
@@ -372,7 +376,7 @@ impl<'p> Floor<'p> {
         }
     }
 
-    /// Ends a conversation that an agent has; the agent's work after it follows.
+    /// Closes an assigned conversation and schedules the end of wrap-up.
     fn end_work(&mut self, at: usize, conversation: ConversationId, by: Actor) {
         self.close(at, conversation, by);
         let free_ms = self.now_ms + self.people.customers[at].wrap_up_ms;
@@ -394,7 +398,8 @@ impl<'p> Floor<'p> {
         let _ = self.log(cell, Command::FinishWrapUp(finish));
     }
 
-    /// An agent does nothing for a customer any more, or for a while.
+    /// Stops counting the agent as busy with this customer, because of a hold, a transfer or the
+    /// end of the conversation.
     fn rests(&mut self, at: usize) {
         if let Stands::Served(served) = &mut self.stands[at]
             && let Some(from_ms) = served.busy_from_ms.take()
@@ -403,7 +408,8 @@ impl<'p> Floor<'p> {
         }
     }
 
-    /// A conversation stands elsewhere. What its people have done themselves is known; what the machine made of it is not.
+    /// Updates the customer's state after a phase change, which the state machine may have caused
+    /// on its own.
     pub(super) fn moved(&mut self, conversation: ConversationId, phase: &Phase) {
         if self.people.courses.is_empty() {
             return;

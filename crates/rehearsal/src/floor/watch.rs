@@ -1,6 +1,7 @@
-//! What is watched while a floor is played: agents who are idle beside work, and who is served before whom.
-//! Promise: read from the states alone, after each entry.
-//! Not here: what became of customers (`figures`).
+//! Monitors routing quality during a run: agents who are idle while work waits, and conversations
+//! served out of order.
+//!
+//! It reads only the cell states, after each entry. Customer outcomes are in `metrics`.
 
 use domain::cell::event::OfferMade;
 use domain::ids::{ChannelId, ConversationId, QueueId};
@@ -9,40 +10,43 @@ use serde::Serialize;
 use super::Rules;
 use super::cells::Seat;
 
-/// What was seen.
+/// Routing quality statistics collected during a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Seen {
-    /// Entries after which a rule of the machines did not hold: idle agents, overtakes, capacity, owners and the others.
+    /// The number of entries after which a state machine invariant was violated, such as those on
+    /// idle agents, ordering, capacity and ownership.
     pub broken_rules: u64,
-    /// Entries after which an agent was free beside work of the same cell that the agent may serve.
+    /// The number of entries after which an agent was idle while eligible work waited in the same
+    /// cell.
     pub idle_beside_own: u64,
-    /// The longest that an agent was free in one cell while one conversation waited in another that the agent may serve,
-    /// in milliseconds.
+    /// The longest time that an agent was idle while one eligible conversation waited in another
+    /// cell, in milliseconds.
     pub idle_beside_other_ms_max: u64,
-    /// Offers made.
+    /// The number of offers made.
     pub offers: u64,
-    /// Offers made while an older conversation of the same queue waited in another cell.
+    /// The number of offers made while an older conversation waited in the same queue of another
+    /// cell.
     pub overtakes: u64,
-    /// By how much the oldest of those was older, at most, in milliseconds.
+    /// The largest age difference among those out-of-order offers, in milliseconds.
     pub overtaken_ms_max: u64,
-    /// Of those who were told in which time four in five are served, the share that was.
+    /// The fraction of customers who were answered within their 80th-percentile wait estimate.
     pub p80_hit_rate: f64,
 }
 
-/// A kind of work in one cell.
+/// The state of one queue and channel in one cell.
 #[derive(Clone, Copy, Default)]
 struct Spot {
-    /// Somebody is free for it.
+    /// Whether an eligible agent is idle.
     idle: bool,
-    /// The head of the line.
+    /// The conversation at the head of the queue.
     head: Option<ConversationId>,
-    /// Since when somebody elsewhere has been free while that head waited.
+    /// When that conversation started waiting while an agent in another cell was idle.
     since_ms: Option<u64>,
 }
 
 pub(super) struct Watching {
     kinds: Vec<(QueueId, ChannelId)>,
-    /// By cell, then by kind.
+    /// The state of each queue and channel, indexed by cell and then by position in `kinds`.
     spots: Vec<Vec<Spot>>,
     seen: Seen,
 }
@@ -66,7 +70,7 @@ impl Watching {
         self.seen
     }
 
-    /// After an entry of a cell that leaves nothing to be matched.
+    /// Updates the statistics after a cell has applied an entry and finished matching.
     pub(super) fn changed(&mut self, cells: &[Seat], cell: usize, now_ms: u64) {
         let state = cells[cell].cell.state();
         for (at, (queue, channel)) in self.kinds.iter().enumerate() {
@@ -83,7 +87,7 @@ impl Watching {
         }
     }
 
-    /// Whether a line's head waits beside somebody free elsewhere, and for how long by now.
+    /// Tracks how long each queue's head has waited while an agent in another cell was idle.
     fn compare(&mut self, kind: usize, now_ms: u64) {
         let idle = self.spots.iter().filter(|spots| spots[kind].idle).count();
         for cell in &mut self.spots {
@@ -98,7 +102,7 @@ impl Watching {
         }
     }
 
-    /// An offer, beside the heads of the same line in other cells.
+    /// Records an offer and checks whether it overtook the head of the same queue in another cell.
     pub(super) fn offered(&mut self, cells: &[Seat], made: &OfferMade) {
         self.seen.offers += 1;
         let own = cells[super::cells::place(made.conversation.cell)]

@@ -1,6 +1,7 @@
-//! What nobody can know of a customer, drawn from what is known of the others.
-//! Promise: one seed gives the same to the same people.
-//! Not here: what is known (`heard`).
+//! Samples the values that a journal cannot show, such as a served customer's patience, from other
+//! customers' data.
+//!
+//! The same seed gives each customer the same values. The observed data comes from `cell_history`.
 
 use runtime::Random;
 
@@ -9,25 +10,26 @@ use super::way::Usual;
 use crate::draw::exponential_ms;
 use crate::people::{Course, Customer};
 
-/// Nobody is said to wait for longer than this, in milliseconds: a day.
+/// Upper bound on a customer's patience, in milliseconds (one day).
 const PATIENCE_MS_MAX: u64 = 86_400_000;
-/// How long a conversation takes where no journal says it, in milliseconds: the work, and after it.
+/// Default conversation and wrap-up durations if the journal has no samples, in milliseconds.
 const USUAL_WORK_MS: (u64, u64) = (300_000, 0);
-/// How long an agent takes to accept where no journal says it, in milliseconds.
+/// Default time for an agent to accept an offer if the journal has no samples, in milliseconds.
 const USUAL_ACCEPT_MS: u64 = 3_000;
 
-/// What nobody can know of a visit, from what is known of the others.
+/// Samples a customer's unobserved values from distributions fitted to all customers.
 pub(super) struct Drawn {
     random: Random,
-    /// The mean of an exponential patience, in milliseconds: all waits over those who left (maximum likelihood with the
-    /// served ones censored). `None` where nobody left.
+    /// The mean of the exponential patience distribution, in milliseconds, or `None` if no customer
+    /// abandoned. It is total wait time divided by abandonments: the maximum likelihood estimate
+    /// with served customers censored.
     patience_ms: Option<f64>,
     work_ms: Vec<(u64, u64)>,
     accept_ms: Vec<u64>,
 }
 
 impl Drawn {
-    /// From customers whose wait is over.
+    /// Fits the distributions to customers whose first wait has ended.
     pub(super) fn of(visits: &[&Visit], seed: u64) -> Self {
         let all = || visits.iter();
         let waited = all().filter_map(|visit| visit.waited_ms).sum::<u64>() as f64;
@@ -45,14 +47,15 @@ impl Drawn {
         }
     }
 
-    /// A customer, and how the conversation goes.
+    /// Builds a simulated customer and a conversation script from a recorded contact.
     pub(super) fn customer(
         &self,
         visit: &Visit,
         (at_ms, contact): (u64, usize),
     ) -> (Customer, Course) {
         let waited_ms = visit.waited_ms.unwrap_or(0);
-        // Drawn for everybody, so that the next one's are the same whatever became of this one.
+        // Always draw these values, so that later customers' samples do not depend on this
+        // customer's outcome.
         let more_ms = self
             .patience_ms
             .map(|mean| exponential_ms(&self.random, mean) as u64);

@@ -1,6 +1,8 @@
-//! What the entries of one cell tell: who came when and with what, who took work, and what became of them.
-//! Promise: read from what entries did; of texts the first message alone is kept; bounded by the customers of the time that is asked for.
-//! Not here: the cells together (`recorded`).
+//! Extracts customer arrivals, agent availability and outcomes from the log of one cell.
+//!
+//! Everything is derived from the results of log entries, and the only message text kept is each
+//! customer's first. Memory use is bounded by the customers in the requested period. The parent
+//! module combines the cells.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,11 +27,11 @@ use super::way::{Cause, Way};
 use super::whole::Marks;
 use crate::people::{ServedBefore, Turn};
 
-/// Who served a customer, and what the customer came for, is known for so long before the time that is kept, in milliseconds: a
-/// week.
+/// How long before the recorded period a customer's previous agents and topics are tracked, in
+/// milliseconds (one week).
 pub(crate) const KNOWN_MS: u64 = 7 * 86_400_000;
 
-/// What customers bring who are alike.
+/// A customer's routing inputs. Customers with equal inputs share a contact profile.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Brings {
     pub(super) cell: CellId,
@@ -38,20 +40,20 @@ pub(super) struct Brings {
     pub(super) language: Option<LanguageId>,
     pub(super) topics: Vec<String>,
     pub(super) attributes: Vec<CustomerAttribute>,
-    /// The queue that the client named.
+    /// The queue that the client requested.
     pub(super) asked: Option<QueueId>,
-    /// What the company's own service said.
+    /// The decision of the company's routing hook.
     pub(super) decided: Option<Decided>,
-    /// The queue that it came to.
+    /// The queue that the conversation entered.
     pub(super) queue: QueueId,
-    /// The class that was asked for it there.
+    /// The priority class requested for the conversation.
     pub(super) urgency: Option<Urgency>,
-    /// The boost that was asked for it there beside the account's own, in milliseconds.
+    /// The priority boost requested in addition to the channel account's own, in milliseconds.
     pub(super) boost_ms: u64,
 }
 
 impl Brings {
-    /// What a customer asks for who comes to this queue.
+    /// Extracts the routing inputs from an open command that targets `queue`.
     fn of(state: &State, open: &Open, queue: QueueId) -> Self {
         Self {
             cell: state.meta().cell,
@@ -69,31 +71,33 @@ impl Brings {
     }
 }
 
-/// One customer's way, as far as it is known.
+/// The recorded history of one customer contact.
 #[derive(Debug, Clone)]
 pub(super) struct Visit {
     pub(super) brings: Brings,
-    /// When the customer entered a line, Unix milliseconds; `None` while a bot answers.
+    /// When the customer entered a queue, in Unix milliseconds. `None` while a bot is handling the
+    /// conversation.
     pub(super) came_ms: Option<u64>,
-    /// From then on.
+    /// What happened after the customer entered the queue.
     pub(super) way: Way,
-    /// Until an agent took it, or the customer left.
+    /// The time until an agent accepted or the customer abandoned, in milliseconds.
     pub(super) waited_ms: Option<u64>,
-    /// The customer's client was gone before the machine gave up waiting.
+    /// Whether the customer disconnected without closing, so that the abandon timeout ended the
+    /// conversation.
     pub(super) left_silently: bool,
-    /// The first agent who had it.
+    /// The first agent who handled the conversation.
     pub(super) agent: Option<AgentId>,
     pub(super) handle_ms: u64,
     pub(super) wrap_up_ms: u64,
     pub(super) served_before: Option<ServedBefore>,
-    /// What the customer wrote first, where that could still find the queue.
+    /// The customer's first message, if it could still affect queue selection.
     pub(super) first_words: Option<Body>,
-    /// The customer's conversations before this one.
+    /// The customer's earlier conversations.
     pub(super) earlier: Vec<Earlier>,
 }
 
 impl Visit {
-    /// One that begins.
+    /// Creates the record of a new contact.
     fn of(brings: Brings, came_ms: Option<u64>, at: CellTime) -> Self {
         Self {
             brings,
@@ -111,55 +115,58 @@ impl Visit {
     }
 }
 
-/// Where an agent of the cell stands.
+/// The latest recorded state of an agent in this cell.
 #[derive(Debug)]
 pub(super) struct Seat {
     pub(super) site: SiteId,
-    /// Since when, Unix milliseconds.
+    /// When the agent's status last changed, in Unix milliseconds.
     pub(super) since_ms: u64,
     turn: Turn,
-    /// Offers were missed, and the agent has done nothing since.
+    /// Whether the agent has missed offers and shown no activity since.
     has_missed: bool,
 }
 
-/// One cell, heard from its first entry on.
+/// The history extracted from one cell's log.
 #[derive(Debug)]
 pub(super) struct Heard {
-    /// Customers who come then are kept, Unix milliseconds.
+    /// The arrival times for which customers are recorded, in Unix milliseconds.
     kept: Range<u64>,
-    /// Later plans are not looked at.
+    /// Routing configurations adopted after this time are ignored.
     plans_until_ms: u64,
     is_begun: bool,
-    /// From when on it was heard, Unix milliseconds; 0 for from its foundation on.
+    /// When the available log starts, in Unix milliseconds, or 0 if it starts at the cell's
+    /// creation.
     pub(super) begins_ms: u64,
-    /// The latest wall clock that an entry names, Unix milliseconds.
+    /// The latest wall-clock time in any entry, in Unix milliseconds.
     pub(super) wall_ms: u64,
-    /// Up to when its node followed the cluster, Unix milliseconds: where nothing happens nothing is written.
+    /// The time until which the source node was following the cluster, in Unix milliseconds. This
+    /// can be later than the last entry, because an idle cell writes nothing.
     pub(super) ends_ms: u64,
-    /// The last entry.
+    /// The index of the last entry.
     pub(super) applied: LogIndex,
-    /// What it has heard of the logs of other cells.
+    /// What this cell's log reveals about the progress of other cells' logs.
     pub(super) others: Marks,
     pub(super) visits: BTreeMap<ConversationId, Visit>,
-    /// Customers who were not let in and have not come again since.
+    /// Customers who were refused and have not returned since.
     pub(super) refused: BTreeMap<(AccountId, CustomerKey), Visit>,
-    /// Who served each customer the last time, and when that was over, Unix milliseconds.
+    /// Each customer's last agent and when that conversation ended, in Unix milliseconds.
     served: BTreeMap<(AccountId, CustomerKey), (AgentId, u64)>,
-    /// What customers came for.
+    /// Each customer's earlier conversations and their topics.
     pasts: Pasts,
-    /// When conversations ended that a bot had alone, Unix milliseconds.
+    /// The end times of conversations that a bot handled without an agent, in Unix milliseconds.
     pub(super) by_bot: Vec<u64>,
-    /// Who came, paused or went, in their order.
+    /// Agent duty changes, in log order.
     pub(super) duties: Vec<(u64, AgentId, Turn)>,
-    /// Queues that supervisors paused, or let go on, in their order.
+    /// Queue pauses and resumptions by supervisors, in log order.
     pub(super) pauses: Vec<(u64, QueueId, bool)>,
-    /// Agents whom supervisors put into other groups, or back, in their order.
+    /// Agent reassignments by supervisors, and their reversals, in log order.
     pub(super) groups: Vec<(u64, AgentId, Group)>,
-    /// Agents who were ever logged in here.
+    /// Every agent who has logged in to this cell.
     pub(super) agents: BTreeMap<AgentId, Seat>,
-    /// The floor plan that was in force last.
+    /// The most recent active routing configuration.
     pub(super) plan: Option<(PlanVersion, Arc<FloorPlan>)>,
-    /// Every one that was, with the time from which it was known to be.
+    /// Every routing configuration version that was active, with the time at which it was first
+    /// observed.
     pub(super) plans: Vec<(u64, PlanVersion)>,
     pub(super) decisions: Decisions,
 }
@@ -190,14 +197,15 @@ impl Heard {
         }
     }
 
-    /// How much of the time that is asked for was heard, in milliseconds, and up to when.
+    /// Returns how many milliseconds of the recorded period this log covers, and its latest
+    /// wall-clock time.
     pub(super) fn reach(&self) -> (u64, u64) {
         let begins_ms = self.begins_ms.max(self.kept.start);
         let ends_ms = self.wall_ms.min(self.kept.end);
         (ends_ms.saturating_sub(begins_ms), self.wall_ms)
     }
 
-    /// What one entry did, and the state to which it led.
+    /// Records one applied entry and the resulting state.
     pub(super) fn hear(&mut self, state: &State, entry: &Entry, applied: &Applied) {
         self.wall_ms = self.wall_ms.max(entry.wall_ms);
         let wall_ms = self.wall_ms;
@@ -247,7 +255,8 @@ impl Heard {
         }
     }
 
-    /// A log whose beginning is gone begins with a floor at work.
+    /// Captures the initial state. If the start of the log is missing, agents may already be logged
+    /// in and queues paused.
     fn begin(&mut self, state: &State, command: &Command) {
         let wall_ms = self.wall_ms;
         let is_founded = match command {
@@ -265,7 +274,7 @@ impl Heard {
             .extend(paused.map(|queue| (wall_ms, queue.name.clone(), true)));
     }
 
-    /// Another floor plan is in force, and all agents are in its groups again.
+    /// Records a new routing configuration, which also resets all agent reassignments.
     fn adopt(&mut self, state: &State) {
         if self.wall_ms < self.plans_until_ms {
             let version = state.meta().plan;
@@ -284,14 +293,14 @@ impl Heard {
             None => Turn::Leaves,
             Some(_) if !agent.is_reachable() => Turn::Stops,
             Some(_) if agent.wants_work() => Turn::Begins,
-            // Chosen for after the present work.
+            // The agent chose to become not ready after their current work.
             Some(_) if agent.intent == Intent::Ready => Turn::Pauses,
             Some(_) => Turn::Stops,
         };
         let has_missed = !agent.channels.is_empty();
         let known = self.agents.get_mut(&agent.name);
         let before = known.as_ref().map_or(Turn::Leaves, |seat| seat.turn);
-        // What was chosen for after the present work holds by itself.
+        // A pending status change takes effect on its own during the replay.
         let is_same = before == turn || (before, turn) == (Turn::Pauses, Turn::Stops);
         let missed = known.map(|seat| std::mem::replace(&mut seat.has_missed, has_missed));
         let is_back = turn == Turn::Begins && missed == Some(true) && !has_missed;
@@ -304,7 +313,8 @@ impl Heard {
             turn,
             has_missed,
         };
-        // Who comes to work later may still serve a customer of that time.
+        // Track agents who log in after the period too, because they may serve a customer who
+        // arrived during it.
         self.agents.insert(agent.name.clone(), seat);
         if self.wall_ms < self.kept.end {
             let duty = (self.wall_ms, agent.name.clone(), turn);
@@ -312,7 +322,7 @@ impl Heard {
         }
     }
 
-    /// A supervisor may have put an agent into another group, or that has ended.
+    /// Records a change to an agent's assignment override, if there is one.
     fn group(&mut self, state: &State, name: &AgentId) {
         let moved = state.agent(name).and_then(|agent| agent.moved.as_deref());
         let group = moved.map(|moved| moved.group.clone()).unwrap_or_default();
@@ -327,7 +337,7 @@ impl Heard {
         }
     }
 
-    /// Lets the conversation hear of it that an event is about.
+    /// Passes an event to the timeline of the conversation that it concerns.
     fn tell(&mut self, event: &Event, cause: Cause<'_>) {
         let id = match event {
             Event::OfferMade(made) => &made.conversation,
@@ -342,7 +352,7 @@ impl Heard {
         }
     }
 
-    /// A customer whom the floor did not take at that moment.
+    /// Records a customer who was refused because the queue was full, paused or closed.
     fn turned_away(&mut self, state: &State, open: &Open, (why, wall_ms): (&Refusal, u64)) {
         let (Refusal::QueueFull { queue, .. }
         | Refusal::QueuePaused { queue, .. }
@@ -409,7 +419,7 @@ impl Heard {
         }
     }
 
-    /// Who comes again is known by a conversation that has ended, and may wait for its agent.
+    /// Remembers an ended conversation and its agent, for routing the customer if they return.
     fn ended(&mut self, state: &State, id: ConversationId, phase: &Phase) {
         let agent = match phase {
             Phase::WrapUp(wrap_up) => Some(&wrap_up.agent),
@@ -429,7 +439,8 @@ impl Heard {
         }
     }
 
-    /// Who served a customer the last time. A leader has found that out where the queue goes by it.
+    /// Returns the customer's previous agent. For queues with last-agent routing, this uses the
+    /// value that the leader looked up.
     fn served_before(&self, state: &State, open: &Open, queue: &QueueId) -> Option<ServedBefore> {
         let known = self
             .served
@@ -471,7 +482,7 @@ impl Heard {
         self.visits.insert(conversation.id, visit);
     }
 
-    /// A visit that begins, with what is known of its customer.
+    /// Creates a contact record that includes the customer's history.
     fn visit(&self, state: &State, open: &Open, (brings, came_ms): (Brings, Option<u64>)) -> Visit {
         Visit {
             served_before: self.served_before(state, open, &brings.queue),
@@ -481,7 +492,7 @@ impl Heard {
         }
     }
 
-    /// Who opened without a word may have written by now.
+    /// Captures the first message of a customer who opened the conversation without one.
     fn written(&mut self, state: &State, id: ConversationId) {
         let silent = self.visits.get_mut(&id);
         let Some(visit) = silent.filter(|visit| visit.first_words.is_none()) else {
@@ -491,7 +502,8 @@ impl Heard {
         visit.first_words = first.and_then(|item| Some(item.message()?.body.clone()));
     }
 
-    /// More is known of a customer. One whose first words found the queue counts as one who came to it with them.
+    /// Updates a customer's routing inputs. A customer whose first message selected the queue is
+    /// treated as having arrived in that queue with that message.
     fn described(&mut self, state: &State, id: ConversationId, command: &Command) {
         let found = state.conversation(id);
         let served_before = match (found, command) {
@@ -518,7 +530,7 @@ impl Heard {
         }
     }
 
-    /// The first wait may be over.
+    /// Handles a phase change, which may end the customer's first wait.
     fn moved(&mut self, state: &State, id: ConversationId, (phase, command): (&Phase, &Command)) {
         let (Some(visit), Some(found)) = (self.visits.get_mut(&id), state.conversation(id)) else {
             return;
@@ -540,7 +552,8 @@ impl Heard {
                     visit.left_silently = found.gone.is_some() && !said_so;
                 }
                 Ending::Continued => {}
-                // Ended by our side.
+                // The contact center ended the conversation, so it counts as neither answered nor
+                // abandoned.
                 _ => drop(self.visits.remove(&id)),
             },
             _ => {}
@@ -548,7 +561,8 @@ impl Heard {
     }
 }
 
-/// The boost that was asked for a conversation beside its account's own, in milliseconds.
+/// Returns the priority boost requested for a conversation in addition to its channel account's
+/// own, in milliseconds.
 fn boost_ms(state: &State, found: &Conversation) -> u64 {
     let plan = state.plan();
     let account = plan.and_then(|plan| plan.accounts.get(&found.account));

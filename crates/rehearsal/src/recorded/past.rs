@@ -1,6 +1,7 @@
-//! What customers came for before, for rows of an intake table that go by it.
-//! Promise: as many conversations of each as a leader looks at, newest first.
-//! Not here: for how long they are noted (`heard`), the rows (`router::words`).
+//! Tracks customers' earlier conversations, for intake rules that depend on contact history.
+//!
+//! It keeps as many per customer as a leader would consider, newest first. `cell_history` decides
+//! how far back to record, and the `router` crate evaluates the rules.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use domain::cell::conversation::Conversation;
 use domain::ids::{AccountId, ConversationId, CustomerKey};
 use router::words::Earlier;
 
-/// Ended conversations by customer.
+/// Ended conversations, by customer.
 #[derive(Debug, Default)]
 pub(super) struct Pasts(BTreeMap<(AccountId, CustomerKey), Vec<Ended>>);
 
@@ -18,12 +19,13 @@ pub(super) struct Pasts(BTreeMap<(AccountId, CustomerKey), Vec<Ended>>);
 struct Ended {
     id: ConversationId,
     topics: Vec<String>,
-    /// When, Unix milliseconds.
+    /// When the conversation ended, in Unix milliseconds.
     wall_ms: u64,
 }
 
 impl Pasts {
-    /// A conversation is over for its customer. It counts once, though after-contact work ends later.
+    /// Records a conversation that has ended for its customer. It counts once, even though wrap-up
+    /// ends later.
     pub(super) fn note(&mut self, over: &Conversation) {
         let who = (over.account.clone(), over.customer.clone());
         let known = self.0.entry(who).or_default();
@@ -37,7 +39,8 @@ impl Pasts {
         known.truncate(EARLIER_MAX);
     }
 
-    /// Those of a customer who comes at this time, Unix milliseconds.
+    /// Returns the earlier conversations of a customer who arrives at `wall_ms` (Unix
+    /// milliseconds).
     pub(super) fn of(&self, open: &Open, wall_ms: u64) -> Vec<Earlier> {
         let known = self.0.get(&(open.account.clone(), open.customer.clone()));
         let earlier = known.into_iter().flatten().map(|ended| Earlier {

@@ -1,7 +1,8 @@
-//! How one conversation went from hand to hand, from what entries did to it.
-//! Promise: it names what people did. What the machine made of it is left out, so that it does that again, or something else
-//! by other rules.
-//! Not here: whose conversation it is, when it came and how long it waited (`heard`).
+//! Reconstructs the timeline of one conversation from log entries: its offers, holds and transfers.
+//!
+//! Only human actions are recorded. The state machine's reactions are omitted, so a replay decides
+//! them again, possibly under different rules. The customer, arrival time and wait are tracked in
+//! `cell_history`.
 
 use domain::cell::command::{Actor, AgentTarget, Command, Target};
 use domain::cell::conversation::{Ending, Phase};
@@ -12,24 +13,24 @@ use domain::ids::{AgentId, CellTime, ConversationId, LogIndex, OfferId};
 
 use crate::people::{Act, Answer, Course, Deed, Says};
 
-/// An agent who was asked.
+/// An offer made to an agent.
 #[derive(Debug, Clone)]
 struct Asked {
     offer: OfferId,
     at: CellTime,
-    /// After how many milliseconds, and how.
+    /// How many milliseconds the offer was open, and its outcome.
     ended: Option<(u64, OfferOutcome)>,
 }
 
-/// A wait, or the time with one agent.
+/// A period of waiting, or of being handled by one agent.
 #[derive(Debug, Clone)]
 struct Stretch {
     since: CellTime,
-    /// `None` while it waited.
+    /// The handling agent, or `None` for a wait.
     agent: Option<AgentId>,
     acts: Vec<Act>,
     lasted_ms: Option<u64>,
-    /// How long the agent was busy with it, from being asked on, in milliseconds.
+    /// How long the agent was busy with the conversation, counted from the offer, in milliseconds.
     busy_ms: u64,
 }
 
@@ -45,21 +46,21 @@ impl Stretch {
     }
 }
 
-/// In whose hands it is.
+/// The handling state of a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hands {
     Waits,
     Agent,
-    /// On hold until the customer writes, or has written.
+    /// On hold until the customer writes. `written` is true once they have.
     Held {
         written: bool,
     },
-    /// On hold until its agent can be reached again.
+    /// On hold until its agent reconnects.
     Lost,
     Over,
 }
 
-/// An entry that is heard.
+/// The log entry that caused an event.
 #[derive(Clone, Copy)]
 pub(super) struct Cause<'e> {
     pub(super) command: &'e Command,
@@ -67,28 +68,28 @@ pub(super) struct Cause<'e> {
     pub(super) at: CellTime,
 }
 
-/// What nobody knows of a conversation, and is usual.
+/// The durations to assume where the recording has no data.
 pub(super) struct Usual {
     pub(super) accept_ms: u64,
     pub(super) work_ms: u64,
     pub(super) patience_ms: u64,
 }
 
-/// One conversation's way.
+/// The recorded timeline of one conversation.
 #[derive(Debug, Clone)]
 pub(super) struct Way {
     asked: Vec<Asked>,
     stretches: Vec<Stretch>,
     hands: Hands,
     has_replied: bool,
-    /// Why it went back to its line in the present step.
+    /// Why the conversation was requeued in the current entry.
     requeued: Option<RequeueReason>,
-    /// The last entry in which somebody steered it.
+    /// The index of the last entry that transferred, assigned or requeued the conversation.
     steered_at: LogIndex,
 }
 
 impl Way {
-    /// Of a customer who begins to wait.
+    /// Creates the timeline of a customer who starts waiting at `since`.
     pub(super) fn new(since: CellTime) -> Self {
         Self {
             asked: Vec::new(),
@@ -114,7 +115,7 @@ impl Way {
                 }
             }
             Event::ItemAdded { item, .. } => self.item(&item.kind, cause.at),
-            // An agent of another cell takes it up again, as soon as that cell has answered.
+            // A remote agent resumes the conversation as soon as their cell responds.
             Event::ClaimStarted { .. } => self.goes_on(cause.at),
             Event::PhaseChanged {
                 conversation,
@@ -125,7 +126,7 @@ impl Way {
         }
     }
 
-    /// An agent's work on it has ended, or a part of that.
+    /// Adds `ms` of agent work to the current segment.
     pub(super) fn worked(&mut self, ms: u64) {
         if let Some(stretch) = self.stretches.last_mut() {
             stretch.busy_ms += ms;
@@ -147,7 +148,8 @@ impl Way {
         }
     }
 
-    /// What is on hold for the customer is to go on.
+    /// Records the customer message that resumes a conversation on hold, unless one is already
+    /// recorded.
     fn goes_on(&mut self, at: CellTime) {
         if self.hands == (Hands::Held { written: false }) {
             self.hands = Hands::Held { written: true };
@@ -174,7 +176,7 @@ impl Way {
         let requeued = self.requeued.take();
         let at = cause.at;
         match (self.hands, phase) {
-            // It goes on in the next conversation.
+            // The timeline continues in the successor conversation.
             (_, Phase::Closed(closed)) if closed.how == Ending::Continued => {}
             (Hands::Over, _) => {}
             (Hands::Waits, Phase::Active(active)) => {
@@ -192,7 +194,7 @@ impl Way {
                 }
             }
             (Hands::Waits, Phase::WrapUp(_) | Phase::Closed(_)) => {
-                // The first wait has the customer's patience.
+                // Abandonment during the first wait is modeled by the customer's patience.
                 if self.stretches.len() > 1 {
                     self.act(Deed::Leaves, at);
                 }
@@ -232,7 +234,7 @@ impl Way {
         }
     }
 
-    /// How long each agent took to accept it, in milliseconds.
+    /// Returns how long each accepting agent took to accept, in milliseconds.
     pub(super) fn accepted_ms(&self) -> impl DoubleEndedIterator<Item = u64> {
         let ended = self.asked.iter().filter_map(|asked| asked.ended);
         ended
@@ -240,16 +242,18 @@ impl Way {
             .map(|(ms, _)| ms)
     }
 
-    /// Agents who had it, with how long each was busy with it, in milliseconds.
+    /// Returns each agent who handled the conversation and how long they were busy with it, in
+    /// milliseconds.
     pub(super) fn busy_ms(&self) -> impl Iterator<Item = (&AgentId, u64)> {
         let stretches = self.stretches.iter();
         stretches.filter_map(|stretch| Some((stretch.agent.as_ref()?, stretch.busy_ms)))
     }
 
-    /// The same again, for people who do not know how it went on.
+    /// Converts the timeline into a script for replay, using `defaults` for anything that was not
+    /// observed.
     pub(super) fn course(&self, usual: &Usual) -> Course {
         let answers = self.asked.iter().map(|asked| {
-            // Whoever was asked no more would have accepted later.
+            // Assume that an agent whose offer was withdrawn would have accepted it later.
             let later_ms = |ms: u64| usual.accept_ms.max(ms + 1);
             let (after_ms, says) = match asked.ended {
                 None => (usual.accept_ms, Says::Accepts),
@@ -272,13 +276,14 @@ impl Way {
     }
 }
 
-/// What is done in a stretch, with an end to it for a floor on which it does not end as it did.
+/// Returns the actions of a segment. Adds a final action in case the segment does not end the same
+/// way in the replay.
 fn acts((nth, stretch): (usize, &Stretch), usual: &Usual) -> Vec<Act> {
     let mut acts = stretch.acts.clone();
     let last = acts.last();
     let known_ms = stretch.lasted_ms.or(last.map(|act| act.after_ms));
     let (is_over, deed, more_ms) = match &stretch.agent {
-        // The first wait has the customer's patience.
+        // Abandonment during the first wait is modeled by the customer's patience.
         None if nth == 0 => return acts,
         None => {
             let is_over = last.is_some_and(|act| act.deed == Deed::Leaves);
@@ -299,7 +304,8 @@ fn acts((nth, stretch): (usize, &Stretch), usual: &Usual) -> Vec<Act> {
     acts
 }
 
-/// What somebody wanted of a conversation by its name.
+/// Converts a transfer, assign or requeue command that targets conversation `id` into a scripted
+/// action.
 fn steered(command: &Command, id: ConversationId) -> Option<Deed> {
     let to_agent = |to: &AgentTarget| Deed::ToAgent {
         agent: to.agent.clone(),
@@ -319,7 +325,8 @@ fn steered(command: &Command, id: ConversationId) -> Option<Deed> {
     }
 }
 
-/// Who took a conversation from its agent; `None` where the machine does it again by itself.
+/// Returns the action that took a conversation away from its agent, or `None` if the state machine
+/// will repeat it on its own.
 fn taken_away(
     command: &Command,
     id: ConversationId,
@@ -334,7 +341,8 @@ fn taken_away(
     steered(command, id).or_else(by_machine)
 }
 
-/// Who ended a conversation that an agent had; `None` where the machine does it again by itself.
+/// Returns the action that ended an assigned conversation, or `None` if the state machine will
+/// repeat it on its own.
 fn ended(command: &Command, phase: &Phase) -> Option<Deed> {
     match (command, phase) {
         (_, Phase::Closed(closed)) if closed.how == Ending::HoldOver => None,

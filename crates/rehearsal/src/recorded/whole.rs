@@ -1,7 +1,8 @@
-//! Journals of several nodes as one. Where a cluster has more than three sites, no node has them all.
-//! Promise: each cell is heard once; one that the cluster has and nobody has read is named, with nodes that have it; a replica
-//! that lagged behind counts as far as it had come.
-//! Not here: reading them (`node`).
+//! Merges the journals of several nodes. In a cluster with more than three sites, no single node
+//! has every cell.
+//!
+//! Each cell is read once. If a cell is missing from all inputs, the error names it and the nodes
+//! that have it. A lagging replica counts only up to its last entry. The caller reads the journals.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +18,16 @@ use domain::ids::{CellId, LogIndex, NodeId};
 use super::Recorder;
 use super::heard::Heard;
 
-/// What is heard of other logs is kept by the minute, in milliseconds.
+/// The granularity at which other cells' progress is tracked, in milliseconds (one minute).
 const MINUTE_MS: u64 = 60_000;
 
-/// How far the logs of other cells had come, as one cell has heard of it through shared work.
+/// The highest log index of each other cell per minute, as revealed to one cell by cross-cell work.
 #[derive(Debug, Default)]
 pub(super) struct Marks(BTreeMap<(CellId, u64), LogIndex>);
 
 impl Marks {
-    /// A conversation is named by the entry that began it, and a login by its own.
+    /// Records another cell's log index if the command reveals one. Conversation and session IDs
+    /// contain the index of the entry that created them.
     pub(super) fn hear(&mut self, command: &Command, wall_ms: u64) {
         let (cell, index) = match command {
             Command::Reserve(asked) => {
@@ -44,33 +46,39 @@ impl Marks {
         *known = index.max(*known);
     }
 
-    /// Whether a log had come further than this entry, in some minute that was over then.
+    /// Returns true if the cell's log was past `index` in any minute that ended by `then_ms`.
     fn is_beyond(&self, (cell, index): (CellId, LogIndex), then_ms: u64) -> bool {
         let mut told = self.0.range((cell, 0)..(cell, then_ms / MINUTE_MS));
         told.any(|(_, known)| *known > index)
     }
 }
 
-/// Why what was read is not one whole floor.
+/// The reason that the journals do not cover one complete cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotWhole {
-    /// Nodes of two clusters.
-    #[error("the data directories are of nodes of different clusters")]
+    /// The journals come from different clusters.
+    #[error("the data directories belong to different clusters")]
     OtherCluster,
-    /// Without a cell its customers and agents would be missing, and who was served by them seem to have left.
-    #[error("what was read lacks these cells: {}", .cells.join(", "))]
+    /// Some cells were not read. Their customers and agents would be missing, and customers served
+    /// by those agents would appear to have abandoned.
+    #[error("the data directories do not contain these cells: {}", .cells.join(", "))]
     Missing {
-        /// Their names.
+        /// The names of the missing cells.
         cells: Vec<String>,
-        /// As few nodes as have them together, by their names.
+        /// The names of a small set of nodes that together have all the missing cells.
         nodes: Vec<String>,
     },
 }
 
 impl Recorder {
-    /// The directory of a node was read to its end: what the node knows of its cluster, the cells of which there is a log, and the
-    /// latest wall clock in any of them, Unix milliseconds. Those that were not heard are heard from another directory. From now on
-    /// cells that are not there are missed, and those that the node has left before the end of the time that is asked for.
+    /// Records that a node's data directory has been read completely.
+    ///
+    /// The arguments are the node's ID and view of the control group, the cells for which it has a
+    /// log, and the latest wall-clock time in those logs (Unix milliseconds). Cells that were not
+    /// observed here are read from another directory.
+    ///
+    /// After this call, a cell counts as missing if no directory has it, or if the node left it
+    /// before the end of the requested period.
     pub fn has_read(
         &mut self,
         (node, control): (Option<NodeId>, Option<Control>),
@@ -85,7 +93,8 @@ impl Recorder {
             known.is_some_and(|(node, cell)| !cell.has_vote(node))
         };
         for (id, heard) in &mut self.cells {
-            // Where nothing happens nothing is written: the log of a member is as long as the longest.
+            // An idle cell writes no entries, so treat a current member's log as extending to the
+            // node's latest entry.
             heard.ends_ms = match has_left(id) {
                 true => heard.wall_ms,
                 false => newest_ms,
@@ -100,11 +109,11 @@ impl Recorder {
         self.control = control;
     }
 
-    /// Takes over what the directory of another node tells. Of a cell that both have, the one that tells of more of the time
-    /// is heard.
+    /// Merges the recording of another node. For a cell that both have, keeps the copy that covers
+    /// more of the period.
     ///
     /// # Errors
-    /// When that node is of another cluster.
+    /// Fails if the other node belongs to a different cluster.
     pub fn join(&mut self, other: Self) -> Result<(), NotWhole> {
         if let (Some(ours), Some(theirs)) = (self.cluster(), other.cluster())
             && ours != theirs
@@ -124,8 +133,10 @@ impl Recorder {
         Ok(())
     }
 
-    /// Up to when all that happened in a cell was heard, Unix milliseconds. The log of a replica that lagged behind ends sooner
-    /// than its node stopped, as that of a quiet cell does; but of what it lacks others have heard.
+    /// Returns the time up to which a cell's history is complete, in Unix milliseconds.
+    ///
+    /// A lagging replica's log ends before its node stopped, just like an idle cell's. The
+    /// difference is that other cells have references to the entries that a lagging replica lacks.
     pub(super) fn ends_ms(&self, id: CellId, heard: &Heard) -> u64 {
         let mut others = self.cells.values();
         let lags = others.any(|other| other.others.is_beyond((id, heard.applied), heard.ends_ms));
@@ -144,7 +155,7 @@ impl Recorder {
         Some(self.control.as_ref()?.parts().applied)
     }
 
-    /// Whether every cell was read that serves customers.
+    /// Checks that every running cell was read.
     pub(crate) fn check_whole(&self) -> Result<(), NotWhole> {
         let Some(parts) = self.control.as_ref().map(Control::parts) else {
             return Ok(());
@@ -162,15 +173,18 @@ impl Recorder {
     }
 }
 
-/// Which cells are to be heard from which directory, where each has so many entries of its cells: every cell once, from one that
-/// has all that the others have. Where none has, several are heard, and `Recorder::join` takes the best.
+/// Chooses which cells to read from each data directory, given the range of log indexes that each
+/// directory has per cell.
+///
+/// A cell is read once if one directory has all of its available entries. Otherwise it is read from
+/// several, and `Recorder::merge` keeps the best copy.
 pub fn each_once(held: &[BTreeMap<CellId, RangeInclusive<u64>>]) -> Vec<BTreeSet<CellId>> {
     let is_had_elsewhere = |at: usize, cell: &CellId, ours: &RangeInclusive<u64>| {
         let others = held.iter().enumerate().filter(|(other, _)| *other != at);
         let mut others = others.filter_map(|(other, cells)| Some((other, cells.get(cell)?)));
         others.any(|(other, theirs)| {
             let has_all = theirs.start() <= ours.start() && theirs.end() >= ours.end();
-            // Of equal ones the first is heard.
+            // If two ranges are equal, use the first directory.
             has_all && (theirs != ours || other < at)
         })
     };
@@ -182,7 +196,8 @@ pub fn each_once(held: &[BTreeMap<CellId, RangeInclusive<u64>>]) -> Vec<BTreeSet
     wanted.collect()
 }
 
-/// Nodes that have these cells together, whoever has most of them first.
+/// Greedily selects nodes that together have the missing cells, starting with the node that has the
+/// most.
 fn holders(parts: &ControlParts, mut missing: BTreeSet<CellId>) -> Vec<String> {
     let mut holders = Vec::new();
     while !missing.is_empty() {

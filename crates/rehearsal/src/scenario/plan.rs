@@ -1,6 +1,7 @@
-//! The scenario as a floor plan.
-//! Promise: every agent has as many slots as the scenario says; no timer ends what people here end themselves.
-//! Not here: who the people are (`scenario`).
+//! Builds the routing configuration for a synthetic scenario.
+//!
+//! Every agent gets the scenario's capacity. Timers are effectively disabled, so that only
+//! simulated participants end conversations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +15,10 @@ use crate::people::People;
 use crate::profile::DAY_MS;
 use crate::reference::Serves;
 
-/// Longer than any run.
+/// A timeout longer than any run.
 const NEVER_MS: u64 = 3_650 * DAY_MS;
 
-/// The plan for these people.
+/// Returns the routing configuration for a workload and its eligibility rules.
 pub(crate) fn plan(people: &People, serves: &Serves) -> FloorPlan {
     let chat = ChannelPlan {
         cost: 1,

@@ -1,7 +1,8 @@
-//! Who works when.
-//! Promise: at each hour as many as the whole company needs for what is forecast, by Erlang-A, spread over the sites as
-//! their customers are; the long hours go round.
-//! Not here: what really comes (`scenario`).
+//! Generates the agent schedule of a synthetic scenario.
+//!
+//! Each interval is staffed for the company-wide forecast by Erlang A, and agents are split across
+//! sites in proportion to their volume. Long shifts rotate among agents. Actual arrivals are
+//! generated in the parent module.
 
 use runtime::Random;
 
@@ -11,18 +12,21 @@ use crate::erlang::Line;
 use crate::people::{Duty, Turn};
 use crate::profile::{DAY_MS, Days};
 
-/// The company is staffed so that in one line this share waits longer than so many seconds.
+/// The staffing target as (fraction, seconds): in one pooled queue, at most this fraction waits
+/// longer than this time.
 const LATE: (f64, f64) = (0.2, 20.0);
-/// By how much the forecast for a site's day is wrong: a standard deviation, as a share.
+/// The relative standard deviation of the forecast error for one site and day.
 const FORECAST_ERROR: f64 = 0.05;
-/// So many are always there at each site, so that somebody speaks each language.
+/// Minimum number of agents on duty at each site, so that every language is covered.
 const ALWAYS: usize = 4;
-/// Hours of duty begin and end at such steps.
+/// The scheduling interval. Shifts start and end on multiples of it.
 const STEP_MS: u64 = 30 * 60 * 1_000;
-/// Each day other agents have the long hours.
+/// How many positions the agent order rotates each day, so that different agents get the long
+/// shifts.
 const ROTATES: usize = 7;
 
-/// A record that is played at such a scale that no site ever needs more agents than it has.
+/// A staffing schedule for an arrival profile, scaled so that no site ever needs more agents than
+/// it has.
 pub(super) struct Rota<'d> {
     days: &'d Days,
     agents: usize,
@@ -31,7 +35,7 @@ pub(super) struct Rota<'d> {
 }
 
 impl<'d> Rota<'d> {
-    /// For so many agents of each site and so many days.
+    /// Creates a schedule for `agents` agents per site over `total` days.
     pub(super) fn new(days: &'d Days, agents: usize, total: usize) -> Self {
         let mut rota = Self {
             days,
@@ -54,7 +58,7 @@ impl<'d> Rota<'d> {
         rota
     }
 
-    /// How often the record is played at once.
+    /// Returns the factor by which the profile's arrival counts are multiplied.
     pub(super) fn scale(&self) -> f64 {
         self.scale
     }
@@ -68,12 +72,12 @@ impl<'d> Rota<'d> {
         needed.all(|needed| needed.iter().all(|needed| *needed <= self.agents))
     }
 
-    /// Agents who are needed at each site from a time on.
+    /// Returns the number of agents needed at each site in the interval that starts at `at_ms`.
     fn needed(&self, at_ms: u64) -> [usize; SITE_COUNT] {
         let mut expected = [0.0; SITE_COUNT];
         for (site, expected) in expected.iter_mut().enumerate() {
             let (day, since_ms) = local(site, at_ms);
-            // The same error whenever that day is looked at.
+            // Seed by day, so that every lookup of a day gets the same error.
             let error = normal(&Random::from_seed(day as u64)) * FORECAST_ERROR;
             let known = self.days.per_hour(day, since_ms, STEP_MS);
             *expected = known * self.scale * (1.0 + error);
@@ -90,10 +94,10 @@ impl<'d> Rota<'d> {
         spread(company, &expected)
     }
 
-    /// Everybody's hours; agents stand site by site.
+    /// Returns the duty changes of all agents, who are indexed site by site.
     pub(super) fn duties(&self) -> Vec<Duty> {
         let mut there = vec![false; self.agents * SITE_COUNT];
-        // Everybody is logged in all the time.
+        // All agents stay logged in for the whole run.
         let logged_in = (0..there.len()).map(|agent| Duty {
             at_ms: 0,
             agent,
@@ -123,7 +127,8 @@ impl<'d> Rota<'d> {
     }
 }
 
-/// Spreads agents over the sites: each next one goes where most customers come for one agent.
+/// Distributes agents across sites. Each additional agent goes to the site with the most arrivals
+/// per agent.
 fn spread(agents: usize, expected: &[f64; SITE_COUNT]) -> [usize; SITE_COUNT] {
     let mut of_site = [ALWAYS; SITE_COUNT];
     for _ in ALWAYS * SITE_COUNT..agents {

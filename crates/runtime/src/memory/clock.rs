@@ -1,6 +1,7 @@
-//! A wall clock that stands still until somebody moves it on.
-//! Promise: only [`ManualClock::advance_ms`] moves it.
-//! Not here: monotonic time (`tokio::time::pause`).
+//! A manually controlled wall clock.
+//!
+//! Only [`ManualClock::advance_ms`] changes the time. Use `tokio::time::pause` to control monotonic
+//! time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +11,7 @@ use crate::WallClock;
 /// 2026-01-01 00:00 UTC in milliseconds.
 const START_MS: u64 = 1_767_225_600_000;
 
-/// A clock for tests; clones share it.
+/// A wall clock for tests. Clones share the same time.
 #[derive(Clone, Debug)]
 pub struct ManualClock {
     now_ms: Arc<AtomicU64>,
@@ -25,7 +26,7 @@ impl Default for ManualClock {
 }
 
 impl ManualClock {
-    /// Moves the time on.
+    /// Advances the clock by `by_ms` milliseconds.
     pub fn advance_ms(&self, by_ms: u64) {
         self.now_ms.fetch_add(by_ms, Ordering::SeqCst);
     }

@@ -1,22 +1,23 @@
-//! The bytes of one file in memory, synced or not.
-//! Promise: after a power cut synced writes stand; the others are lost, or torn by sectors.
-//! Not here: names, faults (`disk`).
+//! The contents of one in-memory file, including its unsynced writes.
+//!
+//! Synced writes survive a power loss. Other writes are lost or torn at sector boundaries. File
+//! names and fault injection are in `disk`.
 
 use bytes::Bytes;
 
 use crate::Random;
 
-/// What a write can tear into: the sector of a disk.
+/// The sector size, which is the granularity of a torn write.
 const SECTOR_BYTES: u64 = 512;
 
-/// What a reader sees, and what of it a power cut would undo.
+/// A file's current contents and the writes that a power loss could undo.
 #[derive(Default)]
 pub(super) struct FileState {
     pub(super) bytes: Vec<u8>,
     pub(super) writes: Vec<Write>,
 }
 
-/// A change of a file that is not durable yet, with what it replaced.
+/// A write that is not yet durable, with the bytes that it overwrote.
 pub(super) struct Write {
     pub(super) offset: u64,
     pub(super) new: Bytes,

@@ -1,7 +1,8 @@
-//! A disk in memory that knows which bytes are synced and fails on request.
-//! Promise: after `crash`, synced bytes are there; unsynced writes are kept, lost or torn by 512-byte
-//! sectors as asked; names follow `sync_dir` in the same way.
-//! Not here: latency of reads, several hosts on one disk.
+//! An in-memory disk that tracks which bytes are synced and supports fault injection.
+//!
+//! Synced bytes survive `crash`. The caller chooses whether unsynced writes are kept, lost or torn
+//! at 512-byte sectors. Directory changes behave the same way with respect to `sync_dir`. Read
+//! latency and disks shared by several hosts are not modeled.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,11 +19,12 @@ use super::names::NameChange;
 use crate::Random;
 use crate::disk::{Commit, Create, Disk, DiskFile, DiskLock, Open, named};
 
-/// A disk for tests, for `dev` without a data directory and for the simulation; clones share it.
+/// An in-memory disk for tests, the simulation and `dev` without a data directory. Clones share the
+/// same contents.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
-    /// The process that this handle belongs to; it dies with the next crash.
+    /// The process incarnation that owns this handle. The next crash invalidates the handle.
     life: u64,
 }
 
@@ -37,28 +39,29 @@ struct State {
     next_lock: u64,
     syncs: u64,
     life: u64,
-    /// Something that was durable, or that it was asked to make so, is gone.
+    /// Whether data that was durable, or was submitted for a sync, has been lost.
     damaged: bool,
-    /// It has refused a write or a read of the process that has it now.
+    /// Whether a read or write by the current process has failed.
     refused: bool,
     reads: u64,
 }
 
 impl MemoryDisk {
-    /// Changes the faults in force.
+    /// Modifies the active faults.
     pub fn faults(&self, change: impl FnOnce(&mut Faults)) {
         change(&mut self.state.lock().faults);
     }
 
-    /// Whether operations may still succeed: `power_lost_after` has not been reached.
+    /// Returns true until the `power_lost_after` fault has triggered.
     pub fn has_power(&self) -> bool {
         self.state.lock().faults.power_lost_after != Some(0)
     }
 
-    /// Ends the process, or cuts the power: unsynced data meets `unsynced`, locks end, faults end except those of its
-    /// volumes and that of a disk which is broken for good.
-    /// Gives the disk of the next life; this handle, its clones and its files fail from now on, so
-    /// that tasks of the dead process write nothing more.
+    /// Simulates a process crash or power loss, and returns the handle for the restarted process.
+    ///
+    /// Unsynced data is handled according to `unsynced`, and locks are released. Faults are
+    /// cleared, except for volume faults and permanent sync failures. This handle, its clones and
+    /// its open files fail from now on, so tasks of the crashed process cannot write.
     #[must_use]
     pub fn crash(&self, unsynced: &Unsynced) -> Self {
         let mut state = self.state.lock();
@@ -70,7 +73,8 @@ impl MemoryDisk {
         }
     }
 
-    /// Inverts bits: each byte from `offset` is xored with `mask`'s next. Durable at once.
+    /// Corrupts a file by XORing the bytes at `offset` with `mask`. The change is immediately
+    /// durable.
     pub fn damage(&self, path: &Path, offset: u64, mask: &[u8]) {
         self.hurt(path, |file| {
             let bytes = file.bytes.iter_mut().skip(offset as usize);
@@ -78,7 +82,7 @@ impl MemoryDisk {
         });
     }
 
-    /// Cuts a file to `len` bytes. Durable at once.
+    /// Truncates a file to `len` bytes. The change is immediately durable.
     pub fn cut_file(&self, path: &Path, len: u64) {
         self.hurt(path, |file| {
             file.writes.clear();
@@ -94,15 +98,15 @@ impl MemoryDisk {
         }
     }
 
-    /// The content of a file as a reader would see it now.
+    /// Returns a file's current contents, including unsynced writes.
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state.lock();
         let file = *state.names.get(path)?;
         Some(state.files[file].bytes.clone())
     }
 
-    /// What a power cut now would leave of a part of a file: its bytes where all of them are synced and the file has its
-    /// name for good, else nothing.
+    /// Returns a range of a file if it would survive a power loss now. Returns `None` unless the
+    /// whole range and the file's directory entry are synced.
     pub fn synced(&self, path: &Path, offset: u64, len: u64) -> Option<Vec<u8>> {
         let state = self.state.lock();
         let file = *state.durable_names.get(path)?;
@@ -116,7 +120,7 @@ impl MemoryDisk {
         Some(bytes.to_vec())
     }
 
-    /// All files with their lengths, sorted by path.
+    /// Returns the path and length of every file, sorted by path.
     pub fn sizes(&self) -> Vec<(PathBuf, u64)> {
         let state = self.state.lock();
         let size = |file: &usize| state.files[*file].bytes.len() as u64;
@@ -126,18 +130,18 @@ impl MemoryDisk {
             .collect()
     }
 
-    /// Paths of all files, sorted.
+    /// Returns the sorted paths of all files.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.state.lock().names.keys().cloned().collect()
     }
 
-    /// Syncs of files that have succeeded since the disk was made.
+    /// Returns the number of successful file syncs since the disk was created.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
 
-    /// Whether a process has the disk to blame for what does not work: it was damaged or a sync failed, ever, or it has
-    /// refused a write or a read of this process, or its power is cut.
+    /// Returns true if a disk fault could explain a process's failure: the disk was ever corrupted
+    /// or failed a sync, it failed a read or write of the current process, or it has lost power.
     pub fn has_failed(&self) -> bool {
         let state = self.state.lock();
         let is_cut = state.faults.power_lost_after == Some(0);
@@ -159,10 +163,10 @@ impl MemoryDisk {
 impl State {
     fn powered(&mut self, life: u64) -> io::Result<()> {
         if life != self.life {
-            return Err(io::Error::other("the process has died"));
+            return Err(io::Error::other("the process has crashed"));
         }
         match &mut self.faults.power_lost_after {
-            Some(0) => Err(io::Error::other("the power is cut")),
+            Some(0) => Err(io::Error::other("the disk has lost power")),
             Some(left) => {
                 *left -= 1;
                 Ok(())
@@ -270,7 +274,8 @@ impl State {
 
     fn crash(&mut self, unsynced: &Unsynced) {
         match unsynced {
-            // The kernel still has everything, and a power cut may still take it.
+            // The writes remain in the kernel's page cache, so a later power loss can still lose
+            // them.
             Unsynced::Kept => {}
             Unsynced::Lost => self.cut(None),
             Unsynced::Torn(random) => self.cut(Some(random)),
@@ -288,7 +293,7 @@ impl State {
         };
     }
 
-    /// A power cut: what was not synced is lost, or kept by draws of `torn`.
+    /// Simulates a power loss. Unsynced changes are lost, or randomly kept if `torn` is given.
     fn cut(&mut self, torn: Option<&Random>) {
         let changes = std::mem::take(&mut self.unsynced_names);
         let kept = torn.map_or(0, |random| random.below(changes.len() as u64 + 1));
@@ -304,8 +309,8 @@ impl State {
 #[async_trait]
 impl Disk for MemoryDisk {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        // Directories have no being of their own here: a file's path is enough.
-        self.step("make the directory", dir, |_| Ok(()))
+        // Directories are not modeled. They exist only as part of file paths.
+        self.step("create the directory", dir, |_| Ok(()))
     }
 
     async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
@@ -373,7 +378,7 @@ impl Disk for MemoryDisk {
     }
 
     async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.step("ask the free space of", dir, |state| Ok(state.free()))
+        self.step("get the free space of", dir, |state| Ok(state.free()))
     }
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {
@@ -394,7 +399,7 @@ impl Disk for MemoryDisk {
     }
 }
 
-/// A held lock; the number tells it from one taken after a crash.
+/// A held file lock. The number distinguishes it from a lock on the same path taken after a crash.
 struct Held {
     disk: MemoryDisk,
     path: PathBuf,
@@ -445,7 +450,7 @@ impl DiskFile for MemoryFile {
             state.write(self.file, commit.offset, commit.bytes)
         })?;
         self.sync().await?;
-        // An error of the trailer is told by the next operation: the power stays cut.
+        // Ignore an error writing the trailer. After a power loss, the next operation fails too.
         drop(self.step("write", |state| {
             state.write(self.file, trailer_at, commit.trailer)
         }));
@@ -470,7 +475,7 @@ impl DiskFile for MemoryFile {
     }
 
     async fn len(&self) -> io::Result<u64> {
-        self.step("ask the length of", |state| {
+        self.step("get the length of", |state| {
             Ok(state.files[self.file].bytes.len() as u64)
         })
     }

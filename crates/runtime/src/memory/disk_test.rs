@@ -1,4 +1,4 @@
-//! Claims about the memory disk.
+//! Tests for the in-memory disk.
 
 use super::*;
 use crate::DiskLane;
@@ -21,7 +21,7 @@ async fn synced_file(disk: &MemoryDisk, content: &'static [u8]) -> Arc<dyn DiskF
 }
 
 #[tokio::test]
-async fn a_crash_loses_what_was_not_synced_and_nothing_else() {
+async fn power_loss_discards_only_unsynced_writes() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     file.write_at(3, Bytes::from_static(b"-unsynced"))
@@ -33,7 +33,7 @@ async fn a_crash_loses_what_was_not_synced_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_killed_process_loses_nothing_until_the_power_is_cut() {
+async fn unsynced_writes_survive_a_process_kill_but_not_a_power_loss() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     file.write_at(6, Bytes::from_static(b"+")).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_torn_write_keeps_some_sectors() {
 }
 
 #[tokio::test]
-async fn data_of_a_failed_sync_never_becomes_durable_though_later_syncs_succeed() {
+async fn data_from_a_failed_sync_never_becomes_durable() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"aaaa").await;
     disk.faults(|faults| faults.sync = Some(SyncFault::Once));
@@ -97,7 +97,7 @@ async fn data_of_a_failed_sync_never_becomes_durable_though_later_syncs_succeed(
 }
 
 #[tokio::test]
-async fn a_sync_that_fails_forever_fails_after_a_restart_too() {
+async fn permanent_sync_failure_persists_across_restarts() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"a").await;
     disk.faults(|faults| faults.sync = Some(SyncFault::Forever));
@@ -111,7 +111,7 @@ async fn a_sync_that_fails_forever_fails_after_a_restart_too() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_growth_and_takes_overwrites() {
+async fn full_disk_rejects_growth_but_allows_overwrites() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"aaaa").await;
     disk.faults(|faults| faults.capacity_bytes = Some(5));
@@ -125,7 +125,7 @@ async fn a_full_disk_refuses_growth_and_takes_overwrites() {
 }
 
 #[tokio::test]
-async fn after_a_power_cut_everything_fails_until_the_crash() {
+async fn all_operations_fail_after_power_loss() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"a").await;
     disk.faults(|faults| faults.power_lost_after = Some(1));
@@ -137,7 +137,7 @@ async fn after_a_power_cut_everything_fails_until_the_crash() {
 }
 
 #[tokio::test]
-async fn a_dead_process_writes_nothing_more() {
+async fn crashed_process_cannot_write() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"a").await;
     let reborn = disk.crash(&Unsynced::Kept);
@@ -147,7 +147,7 @@ async fn a_dead_process_writes_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_lock_ends_with_its_guard_or_a_crash() {
+async fn lock_is_released_by_drop_or_crash() {
     let disk = MemoryDisk::default();
     let first = disk.lock(path()).await.unwrap();
     assert!(disk.lock(path()).await.is_err());
@@ -160,16 +160,16 @@ async fn a_lock_ends_with_its_guard_or_a_crash() {
 }
 
 #[tokio::test]
-async fn a_part_of_a_file_is_synced_where_a_power_cut_leaves_it() {
+async fn synced_returns_only_ranges_that_survive_power_loss() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     assert_eq!(disk.synced(path(), 2, 4).unwrap(), b"nced");
-    assert_eq!(disk.synced(path(), 2, 5), None, "longer than the file");
+    assert_eq!(disk.synced(path(), 2, 5), None, "the range exceeds the file");
     file.write_at(4, Bytes::from_static(b"-loose"))
         .await
         .unwrap();
     assert_eq!(disk.synced(path(), 0, 4).unwrap(), b"sync");
-    assert_eq!(disk.synced(path(), 0, 5), None, "its end is not synced");
+    assert_eq!(disk.synced(path(), 0, 5), None, "the end of the range is not synced");
     file.sync().await.unwrap();
     assert_eq!(disk.synced(path(), 0, 10).unwrap(), b"sync-loose");
     let other = Path::new("/data/other");
@@ -179,7 +179,7 @@ async fn a_part_of_a_file_is_synced_where_a_power_cut_leaves_it() {
         .await
         .unwrap();
     nameless.sync().await.unwrap();
-    assert_eq!(disk.synced(other, 0, 1), None, "its name is not synced");
+    assert_eq!(disk.synced(other, 0, 1), None, "the directory entry is not synced");
     assert_eq!(
         disk.sizes(),
         [(path().to_owned(), 10), (other.to_owned(), 1)]
@@ -187,7 +187,7 @@ async fn a_part_of_a_file_is_synced_where_a_power_cut_leaves_it() {
 }
 
 #[tokio::test]
-async fn a_volume_that_refuses_writes_leaves_the_others_alone() {
+async fn read_only_volume_does_not_affect_other_volumes() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"a").await;
     let archived = Path::new("/data/archive/1");
@@ -200,7 +200,7 @@ async fn a_volume_that_refuses_writes_leaves_the_others_alone() {
 }
 
 #[tokio::test]
-async fn reads_fail_as_often_as_asked_and_nothing_is_lost_by_that() {
+async fn reads_fail_at_the_configured_rate_without_data_loss() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     disk.faults(|faults| faults.reads_fail_each = 2);
@@ -216,13 +216,13 @@ async fn reads_fail_as_often_as_asked_and_nothing_is_lost_by_that() {
 }
 
 #[tokio::test]
-async fn a_disk_is_to_blame_for_what_it_refused_this_process_and_for_damage_for_good() {
+async fn has_failed_resets_on_restart_unless_data_was_corrupted() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     let disk = disk.crash(&Unsynced::Lost);
-    assert!(!disk.has_failed(), "a power cut is no fault of a disk");
+    assert!(!disk.has_failed(), "a power loss is not a disk failure");
     assert!(file.write_at(0, Bytes::new()).await.is_err());
-    assert!(!disk.has_failed(), "the process has died");
+    assert!(!disk.has_failed(), "a write by a crashed process is not a disk failure");
     disk.faults(|faults| faults.capacity_bytes = Some(6));
     let file = disk.open(path(), OPEN).await.unwrap();
     let full = file.write_at(6, Bytes::from_static(b"+")).await;

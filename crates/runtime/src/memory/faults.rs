@@ -1,45 +1,47 @@
-//! What can go wrong with a disk in memory.
-//! Not here: doing it (`disk`).
+//! The faults that can be injected into an in-memory disk. The `disk` module implements them.
 
 use std::time::Duration;
 
 use crate::Random;
 
-/// What `crash` does with writes that no sync covered.
+/// What `crash` does with unsynced writes.
 #[derive(Clone)]
 pub enum Unsynced {
-    /// All are lost.
+    /// All unsynced writes are lost, as in a power loss.
     Lost,
-    /// All are kept and stay unsynced, as after the kill of a process whose kernel lives on.
+    /// All writes are kept but remain unsynced, as when a process is killed and the kernel keeps
+    /// running.
     Kept,
-    /// Each sector of each write is kept or lost by a draw; directory changes are kept up to a draw.
+    /// Each sector of each write is randomly kept or lost. A random prefix of the directory changes
+    /// is kept.
     Torn(Random),
 }
 
 /// How a sync fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncFault {
-    /// The next sync fails and its pages are dropped; later syncs say success although that data
-    /// never becomes durable, as Linux does.
+    /// The next sync fails and drops its dirty pages. As on Linux, later syncs succeed even though
+    /// that data never becomes durable.
     Once,
-    /// Every sync from now on fails, whatever process asks: the disk is broken, and a restart does not mend it.
+    /// Every sync fails from now on, even after a restart, as with a broken disk.
     Forever,
 }
 
-/// Faults in force. Set through [`MemoryDisk::faults`].
+/// The active faults of a disk. Set them with [`MemoryDisk::faults`].
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
-    /// How syncs fail.
+    /// How syncs fail, or `None` if they succeed.
     pub sync: Option<SyncFault>,
-    /// Bytes that all files together may hold; more is `StorageFull`.
+    /// The maximum total size of all files. Writes that exceed it fail with `StorageFull`.
     pub capacity_bytes: Option<u64>,
-    /// Files in folders of this name take no writes: their volume is full or read-only, and the rest goes on.
+    /// Writes fail under any directory with this name, as if its volume were full or read-only.
+    /// Other files are unaffected.
     pub refused_in: Option<&'static str>,
-    /// Of so many reads the last one fails: with 1 every one does, with 0 none. A process that starts again reads as if nothing
-    /// had been.
+    /// Makes every Nth read fail: 1 fails all reads and 0 fails none. A restart clears this fault.
     pub reads_fail_each: u64,
-    /// Operations that still succeed; then every one fails until `crash`, as after a power cut.
+    /// The number of operations that succeed before a simulated power loss. All later operations
+    /// fail until `crash`.
     pub power_lost_after: Option<u64>,
-    /// What a sync takes, by `tokio::time`.
+    /// How long each sync takes, in Tokio time.
     pub sync_delay: Duration,
 }

@@ -1,6 +1,7 @@
-//! An index in memory.
-//! Promise: it lasts as long as whoever opened it; no call fails.
-//! Not here: one that fails (the tests of `store`).
+//! An in-memory index.
+//!
+//! Its contents are lost when it is dropped, and its methods never fail. The tests in `storage`
+//! have an index that injects failures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +10,7 @@ use std::path::Path;
 use crate::Compute;
 use crate::index::{Change, Index, IndexFault, OpenIndex, Pair};
 
-/// Opens indexes in memory: beside memory disks, in tests and the simulation.
+/// Opens in-memory indexes, for use with in-memory disks in tests and the simulation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryIndexes;
 

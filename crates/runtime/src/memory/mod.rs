@@ -1,6 +1,8 @@
-//! In-memory pieces: a disk with faults, a network inside one process, a clock that is set by hand.
-//! Promise: no thread, no file, no socket; the same calls give the same results.
-//! Not here: delays and cuts of a network between sites (the simulation).
+//! In-memory platform implementations: a disk with fault injection, an in-process network and a
+//! manual clock.
+//!
+//! They use no threads, files or sockets, and are deterministic. Latency and partitions between
+//! sites are modeled by the simulation.
 
 mod clock;
 mod contents;
@@ -24,11 +26,14 @@ pub use usage::SteadyUsage;
 
 use crate::{Compute, Env, Lane, Random, Tracer};
 
-/// An environment for tests: both lanes on the current tokio runtime, `compute` inline, an empty
-/// memory disk and network, a manual clock at 2026-01-01. Replace fields to share or keep a piece.
+/// Creates an environment for tests.
+///
+/// Both executors use the current Tokio runtime, `compute` runs inline, the in-memory disk and
+/// network are empty, and the manual clock starts at 2026-01-01. Replace individual fields to share
+/// a component or keep a handle to it.
 ///
 /// # Panics
-/// Outside a tokio runtime.
+/// Panics if called outside a Tokio runtime.
 pub fn env(seed: u64) -> Env {
     Env {
         clock: Arc::new(ManualClock::default()),

@@ -1,10 +1,10 @@
-//! Changes of a directory in memory that no sync has covered yet.
-//! Not here: what a crash keeps of them (`disk`).
+//! Unsynced directory changes on an in-memory disk. The `disk` module decides which of them survive
+//! a crash.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// One change of what a path names: a file, by its place in the disk's list.
+/// A change to a directory entry. `file` is an index into the disk's list of files.
 #[derive(Clone)]
 pub(super) enum NameChange {
     Set {
@@ -22,13 +22,13 @@ pub(super) enum NameChange {
 }
 
 impl NameChange {
-    /// Whether a sync of this directory covers it.
+    /// Returns true if syncing `dir` makes this change durable.
     pub(super) fn is_in(&self, dir: &Path) -> bool {
         let (Self::Set { path, .. } | Self::Gone { path } | Self::Moved { to: path, .. }) = self;
         path.parent() == Some(dir)
     }
 
-    /// Does it to the names.
+    /// Applies this change to a map from paths to files.
     pub(super) fn apply(&self, names: &mut BTreeMap<PathBuf, usize>) {
         match self {
             Self::Set { path, file } => drop(names.insert(path.clone(), *file)),

@@ -1,7 +1,8 @@
-//! A network inside one process.
-//! Promise: a dial reaches the listener of that port or is refused, as TCP would; one that began while all links were cut never
-//! ends.
-//! Not here: delay, loss, what becomes of connections whose link is cut (the simulation).
+//! An in-process network.
+//!
+//! As with TCP, a dial either reaches the listener on that port or is refused. A dial that starts
+//! during a partition never completes. Latency, packet loss and the effect of partitions on open
+//! connections are modeled only by the simulation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,16 +17,17 @@ use tokio::io::duplex;
 use crate::mailbox::{Receiver, Sender, bounded};
 use crate::network::{BoxConn, Listener, Network};
 
-/// Connections that wait to be accepted at one port, as a kernel's backlog.
+/// Maximum number of connections waiting to be accepted on a port, like a kernel's listen backlog.
 const BACKLOG_MAX: usize = 128;
-/// Bytes under way in one direction of one connection, about a TCP window.
+/// Bytes buffered in each direction of a connection, roughly one TCP window.
 const WINDOW_BYTES: usize = 256 * 1024;
-/// Ports that the network chooses start here.
+/// The first port that is assigned when listening on port 0.
 const FIRST_FREE_PORT: u16 = 40_000;
 
 type Port = Sender<(BoxConn, SocketAddr)>;
 
-/// A network for tests; clones share it. Hosts are not told apart: a port belongs to one listener.
+/// An in-process network for tests. Clones share it. Host addresses are ignored, so each port has
+/// at most one listener.
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     ports: Arc<Mutex<BTreeMap<u16, Port>>>,
@@ -33,12 +35,12 @@ pub struct MemoryNetwork {
 }
 
 impl MemoryNetwork {
-    /// From now on whatever asks for a connection is lost. Connections that are there go on.
+    /// Makes new dials hang. Existing connections are unaffected.
     pub fn cut(&self) {
         self.is_cut.store(true, Ordering::Relaxed);
     }
 
-    /// Whoever asks from now on is heard again; what was lost stays lost.
+    /// Lets new dials succeed again. Dials that started during the partition still hang.
     pub fn mend(&self) {
         self.is_cut.store(false, Ordering::Relaxed);
     }
@@ -120,7 +122,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn a_dial_reaches_its_listener_until_that_is_dropped() {
+    async fn dial_succeeds_until_the_listener_is_dropped() {
         let network = MemoryNetwork::default();
         let mut listener = network
             .listen("127.0.0.1:0".parse().unwrap())

@@ -1,14 +1,13 @@
-//! A process that uses the same whenever it is asked.
-//! Not here: a real one (`real`).
+//! Constant process resource usage for tests. The production implementation is in `real`.
 
 use crate::Usage;
 
-/// Resident memory that it says, bytes.
+/// The reported resident memory, in bytes.
 const RESIDENT_BYTES: u64 = 64 << 20;
-/// Files that it says.
+/// The reported number of open files.
 const OPEN_FILES: u64 = 16;
 
-/// For tests and the simulation, where what the machine does must not show.
+/// Reports constant resource usage, so that tests and the simulation do not depend on the host.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SteadyUsage;
 

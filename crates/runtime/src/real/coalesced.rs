@@ -1,11 +1,11 @@
-//! Coalesced: a connection that gathers small writes of one turn of the scheduler into one.
-//! Promise: bytes leave in order; a flush that has returned has handed everything to the system;
-//! nothing waits for a timer: only tasks that are ready run before the write.
-//! Not here: what is written (HTTP/2 frames, most of them smaller than a system call is worth).
+//! A connection wrapper that coalesces the small writes of one scheduler pass into one system call.
 //!
-//! HTTP/2 writes after each frame that is ready. Frames become ready one task after the other, so
-//! that a connection with many streams makes a system call, and wakes its peer, for each of them.
-//! A flush therefore steps back once behind the tasks that are ready now.
+//! HTTP/2 writes after each frame, and tasks produce frames one after another. A connection with
+//! many streams would therefore make a system call, and wake its peer, for every small frame. To
+//! avoid this, a flush first yields once to the tasks that are ready to run.
+//!
+//! Bytes are sent in order, and a completed flush has passed all of them to the operating system.
+//! No timer is involved.
 
 use std::io;
 use std::pin::Pin;
@@ -13,19 +13,19 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that are gathered before they are written without a flush: one frame of HTTP/2.
+/// The number of buffered bytes that triggers a write without a flush. Equal to one HTTP/2 frame.
 const GATHER_BYTES: usize = 16 * 1024;
-/// A buffer that grew no further is kept between flushes; larger ones would add up over idle
+/// Maximum buffer capacity retained between flushes. Larger buffers would add up across idle
 /// connections.
 const KEEP_BYTES: usize = 1024;
 
-/// A connection whose small writes leave together.
+/// A connection that combines small writes.
 pub(super) struct Coalesced<S> {
     stream: S,
     gathered: Vec<u8>,
-    /// Bytes of `gathered` that were written already.
+    /// The number of bytes of `pending` that have already been written.
     written: usize,
-    /// The flush under way has let other tasks run.
+    /// Whether the current flush has already yielded to other tasks.
     stepped_back: bool,
 }
 
@@ -39,7 +39,7 @@ impl<S> Coalesced<S> {
         }
     }
 
-    /// The same over another form of its stream; what was gathered goes with it.
+    /// Converts the underlying stream, preserving any buffered bytes.
     pub(super) fn map<T>(
         self,
         change: impl FnOnce(S) -> io::Result<T>,
@@ -54,7 +54,7 @@ impl<S> Coalesced<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Coalesced<S> {
-    /// Hands everything that was gathered to the system.
+    /// Writes all buffered bytes to the underlying stream.
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.gathered.len() {
             let rest = &self.gathered[self.written..];
@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes each write that reaches the system.
+    /// A writer that records each write that it receives.
     #[derive(Default)]
     struct Noted {
         writes: Vec<Vec<u8>>,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_while_a_flush_steps_back_leaves_with_it() {
+    async fn writes_made_while_a_flush_yields_are_included() {
         let mut conn = Coalesced::new(Noted::default());
         conn.write_all(b"one ").await.unwrap();
         let mut first = true;
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_system_that_takes_little_gets_everything_in_order() {
+    async fn partial_writes_preserve_order() {
         let taking = Noted {
             at_most: Some(3),
             ..Noted::default()
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gathering_is_bounded_and_the_buffer_is_given_back() {
+    async fn buffer_is_bounded_and_freed_after_flush() {
         let mut conn = Coalesced::new(Noted::default());
         for _ in 0..64 {
             conn.write_all(&[7; 1_000]).await.unwrap();
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_writes_what_waits_and_reading_is_untouched() {
+    async fn shutdown_flushes_buffered_bytes() {
         let (near, mut far) = tokio::io::duplex(64);
         let mut conn = Coalesced::new(near);
         conn.write_all(b"last words").await.unwrap();

@@ -1,6 +1,7 @@
-//! The machine's disk, owned by two threads: one for commits, one for all else.
-//! Promise: one hop to a thread and one back per operation; a slow bulk operation delays no commit.
-//! Not here: formats, retries (a failed sync is never repeated: the kernel may have dropped the pages).
+//! The production disk, served by two threads: one for commits and one for everything else.
+//!
+//! Each operation costs one handoff to a thread and one back. A slow bulk operation never delays a
+//! commit. A failed sync is never retried, because the kernel may have dropped the dirty pages.
 
 use std::fs::{self, File, FileType, OpenOptions, TryLockError};
 use std::io;
@@ -16,13 +17,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::{Commit, Create, Disk, DiskFile, DiskLane, DiskLock, Open, named};
 
-/// Operations waiting for one thread. Callers wait for their answers, so this is reached by 256
-/// callers at once; full means that they wait.
+/// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
+/// this takes 256 concurrent callers. Further callers wait.
 const WAITING_OPERATIONS_MAX: usize = 256;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// One of the two threads. It ends when the disk and all its files are dropped.
+/// A handle to one disk thread. The thread exits when the disk and all of its files are dropped.
 #[derive(Clone)]
 struct Worker {
     jobs: mpsc::Sender<Job>,
@@ -66,17 +67,17 @@ impl Worker {
 }
 
 fn thread_gone() -> io::Error {
-    io::Error::other("the disk's thread has ended")
+    io::Error::other("the disk thread has exited")
 }
 
-/// The machine's disk.
+/// The host's file system.
 pub struct RealDisk {
     commit: Worker,
     bulk: Worker,
 }
 
 impl RealDisk {
-    /// Starts the two threads.
+    /// Starts the commit and bulk threads.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             commit: Worker::start("disk-commit")?,
@@ -100,7 +101,7 @@ impl RealDisk {
 #[async_trait]
 impl Disk for RealDisk {
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.run("make the directory", dir, make_durably).await
+        self.run("create the directory", dir, make_durably).await
     }
 
     async fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
@@ -145,7 +146,7 @@ impl Disk for RealDisk {
     }
 
     async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.run("ask the free space of", dir, |dir| {
+        self.run("get the free space of", dir, |dir| {
             let found = rustix::fs::statvfs(dir)?;
             Ok(found.f_bavail.saturating_mul(found.f_frsize))
         })
@@ -165,7 +166,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// A directory whose parent was not synced is gone after a power cut, with all that was synced in it.
+/// Creates `dir` and syncs the parent of each new directory. Otherwise a power loss could remove
+/// the directory and all synced files in it.
 fn make_durably(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir
         .ancestors()
@@ -207,7 +209,7 @@ fn names_in(dir: &Path, wanted: fn(&FileType) -> bool) -> io::Result<Vec<String>
 struct OpenFile {
     file: File,
     path: PathBuf,
-    /// The error of a trailer, told by the next operation.
+    /// An error from writing a trailer, which the next operation returns.
     trailer_error: Mutex<Option<io::Error>>,
 }
 
@@ -266,7 +268,7 @@ impl DiskFile for RealFile {
                     .guarded("write", |file| file.write_all_at(&bytes, offset))
                     .and_then(|()| file.guarded("sync", File::sync_data));
                 let durable = synced.is_ok();
-                // The caller may have gone; what it asked for is done all the same.
+                // The caller may have stopped waiting, but the commit still completes.
                 drop(reply.send(synced));
                 if durable && !trailer.is_empty() {
                     file.write_trailer(offset + bytes.len() as u64, &trailer);
@@ -289,7 +291,7 @@ impl DiskFile for RealFile {
     }
 
     async fn len(&self) -> io::Result<u64> {
-        self.run("ask the length of", |file| Ok(file.metadata()?.len()))
+        self.run("get the length of", |file| Ok(file.metadata()?.len()))
             .await
     }
 }
@@ -314,7 +316,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_committed_is_read_back_with_its_trailer() {
+    async fn committed_data_and_trailer_can_be_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::start().unwrap();
         let open = Open {
@@ -334,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lock_is_held_once_and_ends_with_its_guard() {
+    async fn lock_is_exclusive_and_released_on_drop() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let disk = RealDisk::start().unwrap();
@@ -348,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn directories_are_made_with_their_parents_and_again() {
+    async fn create_dir_all_creates_parents_and_is_idempotent() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::start().unwrap();
         let deep = dir.path().join("a/b/c");
@@ -358,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_names_operation_and_path() {
+    async fn error_includes_operation_and_path() {
         let disk = RealDisk::start().unwrap();
         let open = Open {
             create: Create::Never,

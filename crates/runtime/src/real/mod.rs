@@ -1,6 +1,6 @@
-//! Production pieces: system clock, TCP, disk threads, two tokio runtimes.
-//! Promise: nothing here holds a decision; each piece is the thinnest form of its seam.
-//! Not here: configuration (`node`).
+//! Production platform implementations: the system clock, TCP, disk threads and two Tokio runtimes.
+//!
+//! Each is a thin wrapper with no logic of its own. The node's configuration supplies the settings.
 
 mod coalesced;
 mod disk;
@@ -21,7 +21,7 @@ pub use usage::ProcessUsage;
 use crate::index::OpenIndex;
 use crate::{Compute, Env, Lane, Random, Tracer, WallClock};
 
-/// The machine's wall clock.
+/// The system's wall clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -39,21 +39,23 @@ impl WallClock for SystemClock {
     }
 }
 
-/// Threads of a production node; each at least one.
+/// The thread counts of a production node. Each is at least one.
 #[derive(Clone, Copy, Debug)]
 pub struct Threads {
-    /// Of the lane `raft`.
+    /// Worker threads for the `raft` executor.
     pub raft: usize,
-    /// Of the lane `edge`.
+    /// Worker threads for the `edge` executor.
     pub edge: usize,
-    /// Of `compute`.
+    /// Threads in the `compute` pool.
     pub compute: usize,
 }
 
 impl Default for Threads {
-    /// Half the processors for `raft`, at most two; one per processor for `edge`, one for `compute`.
-    /// On two processors a second thread for `raft` only takes turns with the first: measured with
-    /// `bench messages`, one thread acknowledged a tenth more at the other node.
+    /// Uses half the CPUs for `raft` (at most two), one thread per CPU for `edge`, and one thread
+    /// for `compute`.
+    ///
+    /// On two CPUs, a second `raft` thread only competes with the first. In `bench messages`, one
+    /// thread gave 10% higher throughput at the other node.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -64,7 +66,7 @@ impl Default for Threads {
     }
 }
 
-/// A production environment and the runtimes that carry it. Keep it as long as the node runs.
+/// A production environment and the runtimes behind it. Keep it alive as long as the node runs.
 pub struct Production {
     env: Env,
     raft: Runtime,
@@ -72,7 +74,8 @@ pub struct Production {
 }
 
 impl Env {
-    /// Builds the runtimes, disk threads and pool of a production node, with the indexes that it is to use.
+    /// Builds the runtimes, disk threads and compute pool of a production node. `indexes` provides
+    /// the index implementation.
     pub fn production(threads: Threads, indexes: Arc<dyn OpenIndex>) -> io::Result<Production> {
         let raft = runtime("raft", threads.raft)?;
         let edge = runtime("edge", threads.edge)?;
@@ -93,17 +96,18 @@ impl Env {
 }
 
 impl Production {
-    /// The environment to hand down.
+    /// Returns the environment to pass to the node.
     pub fn env(&self) -> Env {
         self.env.clone()
     }
 
-    /// Runs `future` on the calling thread, inside the lane `edge`, until it ends.
+    /// Runs `future` to completion on the calling thread, in the context of the `edge` runtime.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.edge.block_on(future)
     }
 
-    /// Ends both lanes; tasks that do not end within `grace` each are left behind.
+    /// Shuts down both runtimes, waiting up to `grace` for each. Tasks that take longer are
+    /// abandoned.
     pub fn shutdown(self, grace: Duration) {
         self.edge.shutdown_timeout(grace);
         self.raft.shutdown_timeout(grace);

@@ -1,6 +1,8 @@
-//! TCP without delay of small writes; those of one turn of the scheduler leave together.
-//! Promise: an error of `listen` says which address and what to do about it; whoever vanishes without a word is found out.
-//! Not here: TLS, deadlines.
+//! The production TCP network.
+//!
+//! Nagle's algorithm is disabled, and the small writes of one scheduler pass are coalesced instead.
+//! Errors from `listen` include the address and how to fix the problem. TCP keepalives detect
+//! clients that disappear without closing the connection. Callers add TLS and deadlines.
 
 #![allow(clippy::disallowed_types, reason = "the production network")]
 
@@ -15,13 +17,14 @@ use tokio::net::{TcpListener, TcpStream};
 use super::coalesced::Coalesced;
 use crate::network::{BoxConn, Conn, Listener, Network};
 
-/// A silent client is asked by the system after this long, and then as often. HTTP/2 has pings of its own for that; a browser's
-/// stream over HTTP/1 has nothing else.
+/// The idle time before the first TCP keepalive probe, and the interval between probes. HTTP/2 has
+/// its own pings, but a browser stream over HTTP/1 relies on these.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
-/// Whoever has confirmed nothing for this long is gone: two probes and what was on the way.
+/// A connection is closed if the peer acknowledges nothing for this long. Allows for two probes and
+/// data in flight.
 const GONE_AFTER: Duration = Duration::from_secs(30);
 
-/// The machine's TCP.
+/// The operating system's TCP stack.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
@@ -68,7 +71,8 @@ impl Listener for Port {
     }
 }
 
-/// Has the system find out when the other side is gone: by probes while nothing is on the way, else by what is not confirmed.
+/// Enables dead peer detection: keepalive probes while the connection is idle, and a timeout for
+/// unacknowledged data.
 fn watch(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;
     sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
@@ -91,7 +95,7 @@ fn explained(error: io::Error, addr: SocketAddr) -> io::Error {
         }
         io::ErrorKind::PermissionDenied => {
             format!(
-                "cannot listen on {addr}: port {port} needs a right that this user does not have"
+                "cannot listen on {addr}: this user does not have permission to bind port {port}"
             )
         }
         _ => format!("cannot listen on {addr}: {error}"),
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_that_moved_lives_on_without_the_lane_that_opened_it() {
+    fn moved_connection_outlives_the_runtime_that_opened_it() {
         let lane = || Builder::new_current_thread().enable_all().build().unwrap();
         let (first, second) = (lane(), lane());
         let (near, far) = first.block_on(async {
@@ -119,7 +123,7 @@ mod tests {
             near.flush().await.unwrap();
             let mut heard = [0; 6];
             far.read_exact(&mut heard).await.unwrap();
-            // It leaves with the next flush, wherever that is.
+            // These bytes stay buffered until the next flush, which happens on the other runtime.
             near.write_all(b"gathered ").await.unwrap();
             (near, far)
         });
@@ -135,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_vanishes_is_found_out_within_half_a_minute() {
+    async fn dead_client_timeout_is_30_seconds() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
         let (near, accepted) = tokio::join!(TcpStream::connect(addr), listener.accept());
@@ -148,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_taken_port_is_named() {
+    async fn address_in_use_error_includes_the_port() {
         let first = Tcp.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = first.local_addr().unwrap();
         let error = Tcp.listen(addr).await.err().unwrap();

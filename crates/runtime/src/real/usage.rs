@@ -1,27 +1,29 @@
-//! What Linux says of a process.
-//! Promise: each question reads one small file of `/proc`; of a process that has ended nothing is said.
-//! Not here: what is shown of it (`node`).
+//! Reads a process's resource usage from Linux's `/proc`.
+//!
+//! Each query reads one small file, and returns `None` if the process has exited.
 
 use std::path::PathBuf;
 
 use crate::Usage;
 
-/// Bytes of a page of memory where Linux says nothing else; every supported machine has it.
+/// The memory page size in bytes, assumed to be the same on all supported machines.
 const PAGE_BYTES: u64 = 4_096;
-/// Ticks of a second in which Linux counts the time of a process, whatever the kernel's own are.
+/// The clock ticks per second in which `/proc` reports CPU time, regardless of the kernel's
+/// internal rate.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// Fields of `/proc/self/stat` after the name, which ends with the last bracket: user and system time are the
-/// 14th and 15th of all, of which two stand before.
+/// The position of user time among the `/proc/self/stat` fields that follow the process name, which
+/// ends at the last parenthesis. User and system time are fields 14 and 15 overall, and the name is
+/// field 2.
 const USER_TICKS_AT: usize = 11;
 
-/// One process.
+/// Reports the resource usage of one process.
 #[derive(Clone, Debug)]
 pub struct ProcessUsage {
     dir: PathBuf,
 }
 
 impl ProcessUsage {
-    /// The process that asks.
+    /// Creates a reader for the current process.
     #[must_use]
     pub fn own() -> Self {
         Self {
@@ -29,7 +31,7 @@ impl ProcessUsage {
         }
     }
 
-    /// Another one, by its number.
+    /// Creates a reader for the process with the given ID.
     #[must_use]
     pub fn of(pid: u32) -> Self {
         Self {
@@ -76,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_a_process_is_read_behind_any_name() {
+    fn cpu_time_is_parsed_after_any_process_name() {
         let stat = "7 (an odd) name) S 1 7 7 0 -1 4194560 9 0 0 0 150 50 0 0 20 0 4 0 33 1 2 3";
         assert_eq!(cpu_seconds(stat), Some(2.0));
         assert_eq!(cpu_seconds("7 (short) S"), None);

@@ -1,5 +1,7 @@
-//! What faults do to disks.
-//! Not here: which disk meets which fault (`faults`), what a disk does then (`runtime::memory`).
+//! Disk faults.
+//!
+//! The parent module chooses the disk and the fault. `runtime::memory` implements the faulty
+//! behavior.
 
 use std::path::{Path, PathBuf};
 
@@ -9,19 +11,19 @@ use runtime::memory::{Faults, SyncFault, Unsynced};
 use super::{Fault, Kind};
 use crate::cluster::Cluster;
 
-/// So many bytes at the end of a file hold its last few records.
+/// Length of the file tail that holds the last few records, in bytes.
 const LAST_BYTES: u64 = 512;
 
-/// A disk that fails to read fails at least once in so many reads, and each time in as many runs.
+/// A disk with a read fault fails every Nth read, where N is between 1 and this value.
 const READS_MAX: u64 = 4;
 
-/// Of so many disks that fail, one takes no writes to its log any more and syncs on: a system makes a volume read-only after an
-/// error.
+/// One in this many `sync-fails` faults rejects log writes instead of failing syncs. This models a
+/// kernel that remounts a volume read-only after an error.
 const READ_ONLY_ONE_IN: u64 = 4;
-/// The folder of a node's log.
+/// Name of the directory that holds a node's log.
 const LOG: &str = "log";
 
-/// Has the disks of all nodes take no writes to their archives, or take them again.
+/// Makes the disks of all nodes reject archive writes, or accept them again.
 pub(super) fn refuse_archives(cluster: &Cluster, refused: bool) {
     for node in cluster.nodes() {
         let folder = refused.then_some("archive");
@@ -29,7 +31,7 @@ pub(super) fn refuse_archives(cluster: &Cluster, refused: bool) {
     }
 }
 
-/// What becomes of writes that no sync has covered.
+/// Chooses whether unsynced writes are lost or torn in a power cut.
 pub(super) fn unsynced(draw: u64) -> Unsynced {
     match draw % 2 {
         0 => Unsynced::Lost,
@@ -37,10 +39,10 @@ pub(super) fn unsynced(draw: u64) -> Unsynced {
     }
 }
 
-/// Makes a disk slow, full, a liar or unreadable.
+/// Makes a disk slow or full, or makes its reads, writes or syncs fail.
 pub(super) fn disk(cluster: &Cluster, fault: &Fault) {
     let disk = &cluster.nodes()[fault.node].disk;
-    // The audit journal gives way to the log: its room is none that is left.
+    // Exclude the audit journal, because the node deletes journal files to make room for the log.
     let sizes = disk.sizes().into_iter();
     let lasting = sizes.filter(|(path, _)| path.iter().all(|step| step != "journal"));
     let used: u64 = lasting.map(|(_, bytes)| bytes).sum();
@@ -56,14 +58,16 @@ pub(super) fn disk(cluster: &Cluster, fault: &Fault) {
     });
 }
 
-/// A disk that failed takes writes and syncs again; what no archive's volume takes is another fault's.
+/// Reverts a `sync-fails` fault. An overlapping `archives-full` fault stays active.
 pub(super) fn works_again(faults: &mut Faults) {
     faults.sync = None;
     faults.refused_in = faults.refused_in.filter(|folder| *folder != LOG);
 }
 
-/// Flips a bit somewhere in the files of a node that does not run, its identity excepted: whoever loses that has
-/// another disk.
+/// Flips one bit in a log, snapshot or archive file of a stopped node. Returns false if there is no
+/// such file.
+///
+/// The identity file is never corrupted, because losing it is equivalent to losing the disk.
 pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
     let disk = &cluster.nodes()[at].disk;
     let paths_in = |part: &str| -> Vec<_> {
@@ -74,7 +78,7 @@ pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
         });
         paths.collect()
     };
-    // The log is what a node has promised to keep; it has fewer files than the rest.
+    // The log is listed twice because it is critical for durability but has few files.
     let parts = ["log", "snapshots", "log", "archive"];
     let first = (draw >> 32) as usize % parts.len();
     let nonempty = (0..parts.len()).map(|step| paths_in(parts[(first + step) % parts.len()]));
@@ -82,11 +86,11 @@ pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
         return false;
     };
     let path = &paths[(draw % paths.len() as u64) as usize];
-    // A segment is mostly zeros that nothing reads.
+    // Skip the trailing zeros of a preallocated segment, which are never read.
     let content = disk.content(path).unwrap_or_default();
     let last = content.iter().rposition(|byte| *byte != 0);
     let len = last.map_or(1, |last| last as u64 + 1);
-    // What was written last is what a torn tail looks like.
+    // Sometimes target the last records, where corruption is easy to mistake for a torn write.
     let back = if draw.is_multiple_of(3) {
         len.min(LAST_BYTES)
     } else {
@@ -96,14 +100,14 @@ pub(super) fn damage(cluster: &Cluster, at: usize, draw: u64) -> bool {
     true
 }
 
-/// The last file of a node's archive, if it has any.
+/// Returns the path of the node's last archive segment, if it has one.
 pub(super) fn archive_segment(cluster: &Cluster, at: usize) -> Option<PathBuf> {
     let mut paths = cluster.nodes()[at].disk.paths().into_iter();
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "seg");
     paths.rfind(is_segment)
 }
 
-/// Cuts bytes off the end of a file of a node that does not run.
+/// Truncates a file of a stopped node by 1 to 4,096 bytes.
 pub(super) fn cut_short(cluster: &Cluster, (at, path): (usize, &Path), draw: u64) {
     let disk = &cluster.nodes()[at].disk;
     let len = disk.content(path).map_or(0, |content| content.len() as u64);

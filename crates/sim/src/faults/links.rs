@@ -1,6 +1,7 @@
-//! What faults do to the links between hosts.
-//! Promise: what the beginning of a fault changes, its end changes back.
-//! Not here: what a link does then (`world`).
+//! Network faults.
+//!
+//! Ending a fault reverts exactly the link changes that starting it made. Link behavior is
+//! implemented in `world`.
 
 use pb::raft::v1::Lane;
 
@@ -8,7 +9,7 @@ use super::{Fault, Kind};
 use crate::cluster::Cluster;
 use crate::world::{HostId, MILLION, World};
 
-/// Changes the links that a fault hits, at its beginning or its end.
+/// Applies `fault` to the affected links if `begin` is true, and reverts it otherwise.
 pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begin: bool) {
     let pairs = pairs(world, cluster, fault);
     for (from, to) in pairs {
@@ -38,12 +39,14 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
     }
 }
 
-/// Whether a fault keeps lanes of consensus from carrying anything: of two such on one node the end of one would end both.
+/// Returns true if this kind of fault stalls a Raft channel. Such faults must not overlap on one
+/// node, because ending one would end both.
 pub(super) fn stalls(kind: Kind) -> bool {
     matches!(kind, Kind::Stall | Kind::HalfHeard)
 }
 
-/// Two nodes that are slow or lose pieces at a time share a link: the end of one fault leaves it what the other one does.
+/// Adds or subtracts one fault's share of a link's delay or loss, so that overlapping faults can
+/// end independently.
 fn change(measure: &mut u64, by: u64, begin: bool) {
     *measure = match begin {
         true => *measure + by,
@@ -51,7 +54,7 @@ fn change(measure: &mut u64, by: u64, begin: bool) {
     };
 }
 
-/// The directions that a fault hits.
+/// Returns the directed links that `fault` affects.
 fn pairs(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostId, HostId)> {
     let nodes = cluster.nodes();
     let (host, other) = (nodes[fault.node].host, nodes[fault.other].host);
@@ -63,7 +66,8 @@ fn pairs(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostId, HostId
         _ => at == host,
     };
     let is_even = fault.draw.is_multiple_of(2);
-    // Clients may still reach who is cut off from all other nodes, and it must not tell them what has passed.
+    // Half of the time, clients can still reach the isolated node. It must not serve them stale
+    // data.
     let nodes_alone = match fault.kind {
         Kind::Isolate | Kind::SiteCut | Kind::OneWay | Kind::Stall => is_even,
         _ => false,

@@ -1,6 +1,7 @@
-//! Plans of faults: which come when, drawn from the seed.
-//! Promise: a plan is the same whatever happens in the run, so that a part of it can be played alone.
-//! Not here: what a fault does (`faults`).
+//! Generates the fault schedule for a seed.
+//!
+//! The schedule does not depend on anything that happens during the run, so any subset of it can be
+//! replayed. The effects of each fault are implemented in the parent module.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,81 +10,90 @@ use runtime::Random;
 
 use crate::params::Params;
 
-/// How long most faults last, milliseconds, at least and at most.
+/// Duration range of most faults, in milliseconds.
 const LASTS_MS: (u64, u64) = (500, 20_000);
-/// How long the others last: beyond every patience of clients and nodes, as the outages that people plan for.
+/// Duration range of long faults, in milliseconds. Like a real outage, these exceed client and node
+/// timeouts.
 const LONG_MS: (u64, u64) = (60_000, 180_000);
-/// One fault in so many is a long one.
+/// One in this many faults is long.
 const LONG_ONE_IN: u64 = 16;
-/// Most processes that stand still do so for a moment: a machine that is moved, a disk that does not answer. Another
-/// node leads by then, connections outlast it, and what came meanwhile is read at once when the process goes on.
+/// Duration range of most freezes, in milliseconds, modeling a VM migration or a disk stall.
+///
+/// This is long enough to elect a new leader but short enough for connections to survive. On
+/// resuming, the process immediately reads everything that arrived in the meantime.
 const FREEZE_MS: (u64, u64) = (1_000, 3_500);
-/// A disk is full for so long that the log uses up the room that it has reserved, and has to wait. Two nodes of a cell that
-/// wait hold its entries back for less than the judge of its clock allows.
+/// Duration range of a full disk, in milliseconds.
+///
+/// This is long enough for the log to exhaust its reserved space and block. Two blocked nodes of a
+/// cell still delay entries by less than the `cell_time` invariant allows.
 const FULL_MS: (u64, u64) = (15_000, 45_000);
 
-/// What can go wrong.
+/// A kind of fault that the simulation can inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A process dies; its machine goes on.
+    /// The process is killed, but its host keeps running.
     Crash,
-    /// A machine loses its power, and what was not synced with it.
+    /// The host loses power, along with any unsynced writes.
     Power,
-    /// All machines lose their power at once.
+    /// All hosts lose power simultaneously.
     Blackout,
-    /// All machines of a site lose their power at once.
+    /// All hosts of one site lose power simultaneously.
     SitePower,
-    /// A process goes away in order, as in a rolling restart.
+    /// The process shuts down gracefully and starts again, as in a rolling restart.
     Restart,
-    /// A process stands still and wakes later.
+    /// The process is suspended and later resumed.
     Freeze,
-    /// Nothing passes between a node and all others; every second time clients still reach it.
+    /// A node is partitioned from all other nodes. Half of the time, clients can still reach it.
     Isolate,
-    /// Nothing passes between the nodes of a site and all others; every second time clients still reach them.
+    /// A site is partitioned from all other sites. Half of the time, clients can still reach its
+    /// nodes.
     SiteCut,
-    /// Nothing passes between two nodes.
+    /// The link between two nodes is cut in both directions.
     Cut,
-    /// Nothing passes from one node to another, or from all others to one; the other direction works.
+    /// Traffic is blocked in one direction only: from one node to another, or from all other nodes
+    /// to one.
     OneWay,
-    /// One lane of consensus from a node to another, or to all others, carries nothing, whatever connections are made for
-    /// it: most times that of appends, beside heartbeats that go on.
+    /// One Raft channel from a node to one or all of its peers stalls, even on new connections.
+    /// Usually appends stall while heartbeats continue.
     Stall,
-    /// What a leader appends does not reach the voter that is to follow it, and once it has committed something that way nothing
-    /// passes between it and all other nodes: clients know what is stored, and no voter knows that it is committed.
+    /// The leader's appends do not reach its likely successor, and the leader is isolated as soon
+    /// as it commits one of them. Clients receive the acknowledgment, but no other voter knows that
+    /// the entry is committed.
     HalfHeard,
-    /// One node's links are slow.
+    /// The links of one node have extra latency.
     Slow,
-    /// One node's links lose pieces.
+    /// The links of one node drop packets.
     Loss,
-    /// A wall clock jumps.
+    /// A host's wall clock jumps.
     Clock,
-    /// The clocks of a machine run too fast or too slow by another measure than before.
+    /// The drift rate of a host's clocks changes.
     Drift,
-    /// A disk takes long to sync.
+    /// A disk has high sync latency.
     SlowDisk,
-    /// A sync fails, or a log can be written no more.
+    /// A sync fails, or the log becomes read-only.
     SyncFails,
-    /// A disk fails to read, each time or now and then.
+    /// Disk reads fail, either always or intermittently.
     Unread,
-    /// A disk is full.
+    /// A disk runs out of space.
     DiskFull,
-    /// Bits of a file flip while its node is down.
+    /// A bit flips in a file while the node is down.
     BitFlip,
-    /// The archive of a node that is down loses its tail.
+    /// The last archive segment is truncated while the node is down.
     ArchiveTail,
-    /// No node's archive takes writes: their volumes are full.
+    /// The archive volumes of all nodes are full and reject writes.
     ArchivesFull,
-    /// The node that joins late is started, if it has not been yet.
+    /// The late-joining node starts, if it has not already.
     Join,
-    /// A node goes away in order and does not come back.
+    /// A node shuts down gracefully and never returns.
     Leave,
-    /// A machine loses its power and its disk, and comes back with an empty one: every second time under its old name.
+    /// A host loses power and restarts with an empty disk. Half of the time it keeps its old node
+    /// name.
     Empty,
-    /// An operator has a site led and served by others, and opens it again.
+    /// An operator drains a site and later resumes it.
     Drain,
 }
 
-/// Every kind, with its name.
+/// Every fault kind with its command-line name.
 pub const KINDS: [(Kind, &str); 27] = [
     (Kind::Crash, "crash"),
     (Kind::Power, "power"),
@@ -115,7 +125,7 @@ pub const KINDS: [(Kind, &str); 27] = [
 ];
 
 impl Kind {
-    /// Whether it hits a process that runs, and comes to nothing where none does.
+    /// Returns true if this fault applies only to a running process.
     pub(super) fn needs_process(self) -> bool {
         matches!(
             self,
@@ -133,7 +143,8 @@ impl Kind {
         )
     }
 
-    /// Whether it takes from a disk what was durable, or has an operator replace the disk.
+    /// Returns true if this fault destroys durable data or requires an operator to replace the
+    /// disk.
     pub(super) fn damages(self) -> bool {
         matches!(
             self,
@@ -161,29 +172,30 @@ impl FromStr for Kind {
         let found = KINDS.iter().find(|(_, known)| *known == name);
         found.map(|(kind, _)| *kind).ok_or_else(|| {
             let known: Vec<&str> = KINDS.iter().map(|(_, name)| *name).collect();
-            format!("no fault is called {name}: {}", known.join(", "))
+            format!("unknown fault {name}; expected one of: {}", known.join(", "))
         })
     }
 }
 
-/// One fault of a plan.
+/// One scheduled fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Its place in the plan.
+    /// Index of the fault in the schedule, as used by `--only`.
     pub number: usize,
-    /// When it comes, milliseconds after the load began.
+    /// Start time, in milliseconds after the workload starts.
     pub at_ms: u64,
-    /// How long it lasts.
+    /// Duration of the fault, in milliseconds.
     pub for_ms: u64,
-    /// What it is.
+    /// The kind of fault to inject.
     pub kind: Kind,
-    /// The node that it hits.
+    /// Index of the target node.
     pub node: usize,
-    /// It hits whoever leads the first cell at that moment, if anybody does.
+    /// If true, the fault targets the current leader of the first cell and falls back to `node`
+    /// when there is none.
     pub at_leader: bool,
-    /// Another node.
+    /// Index of the second node, for faults that involve two.
     pub other: usize,
-    /// A number for whatever else there is to choose.
+    /// Random value from which the fault's remaining parameters are derived.
     pub draw: u64,
 }
 
@@ -191,13 +203,13 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "fault {} at {} ms for {} ms: {} of {}node {}, other {}, draw {}",
+            "fault {} at {} ms for {} ms: {} on {}node {}, peer {}, draw {}",
             self.number,
             self.at_ms,
             self.for_ms,
             self.kind,
             if self.at_leader {
-                "the leader, else of "
+                "the leader, or else "
             } else {
                 ""
             },
@@ -208,7 +220,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The faults of a seed, in the order in which they come.
+/// Generates the fault schedule for `params` in chronological order, using only the given `kinds`.
 #[must_use]
 pub fn plan(params: &Params, kinds: &[Kind]) -> Vec<Fault> {
     let random = Random::from_seed(params.seed ^ 0xfa17);
@@ -238,14 +250,14 @@ pub fn plan(params: &Params, kinds: &[Kind]) -> Vec<Fault> {
     faults
 }
 
-/// How long a fault lasts: for as long as was drawn, but for those that are brief or long by their nature.
+/// Returns the fault's duration in milliseconds, adjusted for kinds that need to be short or long.
 fn lasts_ms(fault: &Fault) -> u64 {
     let own = Random::from_seed(fault.draw);
     match fault.kind {
         Kind::Freeze if !fault.draw.is_multiple_of(4) => {
             FREEZE_MS.0 + fault.for_ms % (FREEZE_MS.1 - FREEZE_MS.0)
         }
-        // While everything is off there is nothing to be seen.
+        // Blackouts are never long, because there is nothing to check while every node is down.
         Kind::Blackout => fault.for_ms,
         Kind::DiskFull => FULL_MS.0 + own.below(FULL_MS.1 - FULL_MS.0),
         _ if own.below(LONG_ONE_IN) == 0 => LONG_MS.0 + own.below(LONG_MS.1 - LONG_MS.0),
@@ -259,7 +271,7 @@ mod tests {
     use crate::params::Options;
 
     #[test]
-    fn most_processes_stand_still_for_long_enough_that_another_leads_and_not_for_longer() {
+    fn most_freezes_last_just_long_enough_for_failover() {
         let params = Params::draw(&Options {
             seed: 3,
             hours: 10.0,
@@ -273,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_faults_outlast_every_patience_and_no_blackout_does() {
+    fn few_faults_are_long_and_blackouts_never_are() {
         let params = Params::draw(&Options {
             seed: 3,
             hours: 10.0,

@@ -1,17 +1,18 @@
-//! An acknowledged message is never absent: every later read has it, at every node, closed and archived ones included.
+//! Invariant: an acknowledged message appears in every later read on every node, even after its
+//! conversation is closed or archived.
 
 use std::collections::BTreeSet;
 
 use super::Found;
 use super::facts::{Facts, Seen};
 
-/// The rule's name.
-pub const RULE: &str = "an acknowledged message is never absent";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "acknowledged messages are never lost";
 
-/// A read that was asked for then shows these messages.
+/// Checks the `messages` returned by a read that started at `called_us`.
 ///
 /// # Errors
-/// When one is missing that was acknowledged before it was asked for.
+/// Fails if a message that was acknowledged before the read started is missing.
 pub fn check(facts: &Facts, called_us: u64, messages: &[Seen]) -> Found {
     let read: BTreeSet<&str> = messages.iter().map(|(_, id)| id.as_str()).collect();
     let before = facts
@@ -21,7 +22,7 @@ pub fn check(facts: &Facts, called_us: u64, messages: &[Seen]) -> Found {
     for (id, at) in before {
         if !read.contains(id.as_str()) {
             let seen = format!(
-                "message {id} was acknowledged at {:.3} s and is missing in a read asked at {:.3} s",
+                "message {id} was acknowledged at {:.3} s but is missing from a read that started at {:.3} s",
                 *at as f64 / 1e6,
                 called_us as f64 / 1e6
             );
@@ -36,10 +37,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_acknowledged_message_is_found() {
+    fn detects_lost_acknowledged_message() {
         let mut facts = Facts::default();
         facts.acknowledged.insert("a".to_owned(), 10);
-        assert_eq!(check(&facts, 5, &[]), Ok(()), "asked before");
+        assert_eq!(check(&facts, 5, &[]), Ok(()), "the read started before the acknowledgment");
         assert_eq!(check(&facts, 11, &[(2, "a".to_owned())]), Ok(()));
         let (rule, _) = check(&facts, 11, &[]).unwrap_err();
         assert_eq!(rule, RULE);

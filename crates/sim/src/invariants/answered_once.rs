@@ -1,36 +1,39 @@
-//! A request id is answered once: a message has one place, and a copy of an act is told what the act was told.
+//! Invariant: requests are idempotent. A message has one sequence number, and a retried action gets
+//! the same response as the original.
 
 use super::Found;
 use super::facts::Facts;
 
-/// The rule's name.
-pub const RULE: &str = "a request id is answered once";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "requests are idempotent";
 
-/// A message stands at a place, by anybody's word.
+/// Checks an observation of message `id` at `sequence`.
 ///
 /// # Errors
-/// When it stood at another.
+/// Fails if the message was seen earlier with a different sequence number.
 pub fn check(facts: &Facts, place: u64, id: &str) -> Found {
     match facts.by_id.get(id) {
         Some(other) if *other != place => Err((
             RULE,
-            format!("message {id} stands at {place} and at {other}"),
+            format!("message {id} has two sequence numbers: {place} and {other}"),
         )),
         _ => Ok(()),
     }
 }
 
-/// A copy of an act was told a place and an owner epoch.
+/// Compares the responses to an action and to its retry, each given as (sequence number, owner
+/// epoch).
 ///
 /// # Errors
-/// When the act itself was told others.
+/// Fails if the responses differ.
 pub fn check_copy(id: &str, first: (u64, u64), copy: (u64, u64)) -> Found {
     if first == copy {
         return Ok(());
     }
     let ((place, epoch), (other, later)) = (first, copy);
     let seen = format!(
-        "act {id} was told place {place} in epoch {epoch}, and its copy {other} in epoch {later}"
+        "action {id} returned sequence {place} in epoch {epoch}, but its retry returned sequence \
+         {other} in epoch {later}"
     );
     Err((RULE, seen))
 }
@@ -40,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_at_two_places_is_found() {
+    fn detects_message_with_two_sequence_numbers() {
         let mut facts = Facts::default();
         facts.place(2, "a");
         assert_eq!(check(&facts, 2, "a"), Ok(()));
@@ -49,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_told_something_else_is_found() {
+    fn detects_retry_with_different_response() {
         assert_eq!(check_copy("a", (0, 3), (0, 3)), Ok(()));
         assert_eq!(check_copy("a", (0, 3), (0, 4)).unwrap_err().0, RULE);
         assert_eq!(check_copy("a", (7, 0), (8, 0)).unwrap_err().0, RULE);

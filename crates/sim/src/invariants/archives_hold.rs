@@ -1,20 +1,25 @@
-//! What has left the state of a cell was in the archives of most of its voters before.
-//! Not here: which conversations that is (the rules of the cell), whether each can be read (`acknowledged_present`).
+//! Invariant: a cell evicts a conversation from its state only after a majority of its voters have
+//! archived it.
+//!
+//! The cell's own invariants check which conversations are evicted, and `acknowledged_present`
+//! checks that they remain readable.
 
 use super::Found;
 
-/// Entries up to `upto` have left a state with so many voters, and so many nodes had archived them.
+/// Checks an eviction of conversations sealed up to entry `upto`, which `holders` of the cell's
+/// `voters` have archived.
 ///
 /// # Errors
-/// When that is no majority.
+/// Fails if the holders are not a majority.
 pub fn check(upto: u64, voters: usize, holders: usize) -> Found {
     if 2 * holders > voters {
         return Ok(());
     }
     let seen = format!(
-        "what was sealed up to entry {upto} has left, and {holders} of {voters} archives had it"
+        "conversations sealed up to entry {upto} were evicted, but only {holders} of {voters} \
+         archives had them"
     );
-    Err(("what leaves the state is in most archives", seen))
+    Err(("evicted conversations are archived on a quorum", seen))
 }
 
 #[cfg(test)]
@@ -22,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_must_have_it() {
+    fn eviction_requires_majority_of_archives() {
         assert!(check(9, 3, 2).is_ok());
         assert!(check(9, 3, 1).is_err());
         assert!(check(9, 4, 2).is_err());

@@ -1,61 +1,70 @@
-//! No wall clock moves cell time: it goes as the time does that all clients share, whoever leads.
+//! Invariant: cell time advances at the rate of simulated time, regardless of the leader's wall
+//! clock.
 //!
-//! Time without a leader may be lost to it. A leader that begins after a restart of all voters may move it by its wall
-//! clock, as the entry says: that much is not counted.
+//! Cell time may pause while there is no leader. After all voters restart, the new leader may
+//! advance it using its wall clock. That adjustment is recorded in the log and excluded from the
+//! check.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "no wall clock moves cell time";
-/// How far cell time may get ahead of the shared time: monotonic clocks run too fast by two seconds an hour at most, and
-/// the first leader's start may be seen late by as much as a cluster takes to form.
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "cell time is independent of wall clocks";
+/// How far cell time may run ahead of simulated time, in milliseconds.
+///
+/// Monotonic clocks gain at most two seconds per hour, and the first leader's start may be observed
+/// as late as the end of cluster bootstrap.
 const AHEAD_MS: u64 = 10_000;
-/// How far it may stay behind under one leader: an entry may be seen late, by as much as all nodes that have it stand
-/// still or are down, which two faults after each other make 40 s.
+/// How far cell time may lag under a single leader, in milliseconds.
+///
+/// An entry is observed late if all nodes that have it are frozen or down, which can last 40 s with
+/// two consecutive faults.
 const BEHIND_MS: u64 = 60_000;
-/// How long entries may come that are further behind. A leader without a majority keeps what it has proposed, and it is
-/// committed at once when the majority is back, with the cell time of then.
+/// How long entries that lag by more than `BEHIND_MS` may keep arriving, in milliseconds.
+///
+/// A leader without a quorum keeps its pending proposals. They commit in a burst, with old
+/// timestamps, when the quorum returns.
 const BACKLOG_MS: u64 = 10_000;
 
-/// What a cell shows of its clock.
+/// One observation of a cell's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Shown {
-    /// The last entry applied.
+    /// Index of the last applied entry.
     pub index: u64,
-    /// Leaders' starts so far.
+    /// Number of leader starts that the cell has recorded.
     pub starts: u64,
-    /// Cell time.
+    /// Cell time, in milliseconds.
     pub cell_ms: u64,
-    /// By how much leaders have moved it after restarts of all voters.
+    /// Total time that leaders added after restarts of all voters, in milliseconds.
     pub moved_ms: u64,
 }
 
-/// The clock of one cell.
+/// Compares the clock of one cell with simulated time.
 #[derive(Debug, Default)]
 pub struct CellTime {
-    /// Cell time and shared time when the first leader's start was seen.
+    /// Cell time and simulated time when the first leader's start was observed.
     first: Option<(u64, u64)>,
-    /// The same of the present leader's, and how many starts there had been.
+    /// Cell time and simulated time when the current leader's start was observed, and the number of
+    /// leader starts.
     present: (u64, u64, u64),
-    /// The entry up to which this was judged, and when it was seen.
+    /// Index of the last checked entry and the simulated time at which it was observed.
     judged: (u64, u64),
-    /// Since when each new entry has been too far behind.
+    /// Simulated time since which every new entry has lagged too far.
     late_since_ms: Option<u64>,
 }
 
 impl CellTime {
-    /// A cell shows this when the shared time stands at `now_ms`.
+    /// Checks a clock sample taken at simulated time `now_ms`.
     ///
     /// # Errors
-    /// When cell time got ahead of the shared time, or stayed behind it under one leader.
+    /// Fails if cell time runs ahead of simulated time, or lags it under a single leader.
     pub fn at(&mut self, shown: Shown, now_ms: u64) -> Found {
-        // It moves with entries alone.
+        // Cell time advances only when an entry is applied.
         if shown.starts == 0 || shown.index <= self.judged.0 {
             return Ok(());
         }
         let (_, seen_ms) = std::mem::replace(&mut self.judged, (shown.index, now_ms));
         if now_ms.saturating_sub(seen_ms) > BACKLOG_MS {
-            // Perhaps there was no majority again.
+            // The cell may have lost its quorum again, so restart the grace period.
             self.late_since_ms = None;
         }
         if shown.starts != self.present.2 {
@@ -74,7 +83,8 @@ impl CellTime {
             return Ok(());
         }
         let seen = format!(
-            "at entry {} it ran {ran_ms} ms since the first leader, and the world {world_ms} ms",
+            "at entry {}, cell time had advanced {ran_ms} ms since the first leader, but \
+             simulated time only {world_ms} ms",
             shown.index
         );
         Err((RULE, seen))
@@ -93,7 +103,8 @@ impl CellTime {
             return Ok(());
         }
         let seen = format!(
-            "at entry {} it ran {ran_ms} ms under one leader, and the world {world_ms} ms",
+            "at entry {}, cell time had advanced only {ran_ms} ms under one leader, but \
+             simulated time {world_ms} ms",
             shown.index
         );
         Err((RULE, seen))
@@ -114,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_loses_time_between_leaders_holds() {
+    fn allows_time_lost_between_leaders() {
         let mut clock = CellTime::default();
         assert_eq!(clock.at(shown(0, 0, 0), 0), Ok(()));
         assert_eq!(clock.at(shown(1, 1, 1_000), 5_000), Ok(()));
@@ -124,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_runs_ahead_is_found_whoever_leads() {
+    fn detects_clock_running_ahead_under_any_leader() {
         for starts in [1, 2] {
             let mut clock = CellTime::default();
             assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
@@ -137,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_moved_after_a_restart_of_all_is_not_counted() {
+    fn ignores_adjustment_after_full_restart() {
         let mut clock = CellTime::default();
         assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
         let moved = Shown {
@@ -154,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_proposed_before_it_lost_its_majority_may_come_late_each_time() {
+    fn allows_late_backlog_after_each_quorum_loss() {
         let mut clock = CellTime::default();
         assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
         for (index, outage_ms) in [(2, 100_000), (4, 200_000)] {
@@ -167,10 +178,10 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stands_still_under_one_leader_is_found() {
+    fn detects_stalled_clock_under_one_leader() {
         let mut clock = CellTime::default();
         assert_eq!(clock.at(shown(1, 1, 1_000), 0), Ok(()));
-        assert_eq!(clock.at(shown(1, 1, 1_000), 400_000), Ok(()), "no entry");
+        assert_eq!(clock.at(shown(1, 1, 1_000), 400_000), Ok(()), "no new entry");
         let late_ms = 400_001 + BEHIND_MS;
         assert_eq!(clock.at(shown(2, 1, 401_000), late_ms), Ok(()), "backlog");
         let half = clock.at(shown(3, 1, 401_000), late_ms + BACKLOG_MS / 2);

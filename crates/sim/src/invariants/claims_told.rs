@@ -1,5 +1,9 @@
-//! A claim on another cell is kept until that cell has answered for it: else what it has taken, or takes later for a claim that
-//! waits in its line, is never freed. That shows in the other cell only where an agent comes free at the right moment.
+//! Invariant: a cell keeps each remote agent request until the agent's cell confirms that the
+//! reservation is released.
+//!
+//! Otherwise capacity that is reserved, now or later for a queued request, would never be freed.
+//! The agent's cell would reveal such a leak only if an agent became available at just the right
+//! moment.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +12,17 @@ use domain::ids::OfferId;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a claim is kept until the other cell has settled it";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "remote agent requests are kept until released";
 
-/// The claims of one cell that were begun, and of which no entry has said that they are settled.
+/// The remote agent requests that one cell has started and not yet logged as released.
 #[derive(Debug, Default)]
 pub struct Unsettled {
     claims: BTreeSet<OfferId>,
 }
 
 impl Unsettled {
-    /// An entry was applied with these events.
+    /// Updates the set from the events of an applied entry.
     pub fn applied(&mut self, events: &[Event]) {
         for event in events {
             match event {
@@ -29,14 +33,14 @@ impl Unsettled {
         }
     }
 
-    /// The state after it keeps these claims.
+    /// Checks that the cell's state still has every open request, according to `contains`.
     ///
     /// # Errors
-    /// When it lacks one that is not settled.
+    /// Fails if an unreleased request is missing.
     pub fn check(&self, keeps: impl Fn(OfferId) -> bool) -> Found {
         match self.claims.iter().find(|offer| !keeps(**offer)) {
             None => Ok(()),
-            Some(offer) => Err((RULE, format!("claim {offer} is forgotten, and not settled"))),
+            Some(offer) => Err((RULE, format!("remote agent request {offer} was dropped before its release was confirmed"))),
         }
     }
 }
@@ -46,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_that_is_gone_before_it_is_settled_is_found() {
+    fn detects_request_dropped_before_release() {
         let offer: OfferId = "o1-2-7".parse().unwrap();
         let mut unsettled = Unsettled::default();
         unsettled.applied(&[Event::ClaimStarted {

@@ -1,42 +1,45 @@
-//! What one node has applied at an index, every node applies there, for ever.
+//! Invariant: once any node applies an entry at an index, no node ever applies a different entry
+//! there.
 
 use std::collections::BTreeMap;
 
 use super::Breach;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "committed entries are immutable";
-/// Entries that are remembered; a node that was away for longer is compared from there on.
+/// Maximum number of entries retained for comparison. Older entries are not checked.
 const KNOWN_MAX: usize = 500_000;
 
-/// An entry, as far as it must be the same everywhere.
+/// The parts of a log entry that must be identical on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// Its term.
+    /// The term in which the entry was created.
     pub term: u64,
-    /// The leader that made it.
+    /// Node ID of the leader that created the entry.
     pub leader: u64,
-    /// A hash of its content.
+    /// Hash of the entry's payload.
     pub content: [u8; 16],
 }
 
-/// What was applied first at each index.
+/// The first entry that was applied at each index.
 #[derive(Debug, Default)]
 pub struct Applied {
     entries: BTreeMap<u64, Entry>,
 }
 
 impl Applied {
-    /// A node has applied an entry; whether another one had before.
+    /// Records that `node` applied `entry` at `index`. Returns true if the entry was already
+    /// recorded.
     ///
     /// # Errors
-    /// When that was another entry.
+    /// Fails if a different entry was applied at that index.
     pub fn applied(&mut self, node: usize, index: u64, entry: Entry) -> Result<bool, Breach> {
         match self.entries.get(&index) {
             Some(first) if *first == entry => Ok(true),
             Some(first) => {
                 let seen = format!(
-                    "node {node} has one of term {} by node id {}, and one of term {} by node id {} was applied",
+                    "node {node} applied an entry from term {} (leader {}), but an entry from \
+                     term {} (leader {}) was already applied at this index",
                     entry.term, entry.leader, first.term, first.leader
                 );
                 Err((RULE, seen))
@@ -51,7 +54,7 @@ impl Applied {
         }
     }
 
-    /// Whether an entry was applied there that is still remembered.
+    /// Returns true if an entry at `index` was recorded and is still retained.
     #[must_use]
     pub fn knows(&self, index: u64) -> bool {
         self.entries.contains_key(&index)
@@ -69,7 +72,7 @@ mod tests {
     };
 
     #[test]
-    fn the_same_entry_at_every_node_holds() {
+    fn accepts_same_entry_on_every_node() {
         let mut applied = Applied::default();
         assert_eq!(applied.applied(0, 3, FIRST), Ok(false));
         assert_eq!(applied.applied(1, 3, FIRST), Ok(true));
@@ -77,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn another_entry_at_an_applied_index_is_found() {
+    fn detects_different_entry_at_applied_index() {
         let mut applied = Applied::default();
         assert_eq!(applied.applied(0, 3, FIRST), Ok(false));
         let others = [

@@ -1,37 +1,40 @@
-//! What a leader calls committed is synced on the disks of most voters.
+//! Invariant: every entry that a leader reports as committed is synced to disk on a majority of
+//! voters.
 //!
-//! Which members vote is known from the leader's own word; an entry is judged only where it was appended after that word
-//! was first heard in the term, because those before it may have been committed by other voters.
+//! The voter set comes from the leader's own report. Only entries appended after that set was first
+//! observed in the term are checked, because earlier ones may have been committed by different
+//! voters.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a committed entry is on a quorum";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "committed entries are durable on a quorum";
 
-/// What a leader says of a group.
+/// A leader's view of its Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Said {
-    /// The term in which it leads.
+    /// The leader's current term.
     pub term: u64,
-    /// Who votes, by node id.
+    /// Node IDs of the voters.
     pub voters: Vec<u64>,
-    /// The end of its log.
+    /// Index of the last entry in the leader's log.
     pub last_log: u64,
-    /// The highest entry that it calls committed.
+    /// The leader's commit index.
     pub committed: u64,
 }
 
-/// What a group's leaders have said so far.
+/// Tracks leader reports for one group to decide which entries to check.
 #[derive(Debug, Default)]
 pub struct Committed {
     term: u64,
     voters: Vec<u64>,
-    /// Entries up to this one are not judged.
+    /// Entries up to this index are exempt or already checked.
     upto: u64,
 }
 
 impl Committed {
-    /// A leader says how far it is; the entry that must be on a quorum now, if there is another one.
+    /// Records a leader's report. Returns the newly committed index that must now be on a quorum,
+    /// if any.
     pub fn said(&mut self, said: &Said) -> Option<u64> {
         if said.term < self.term {
             return None;
@@ -50,10 +53,10 @@ impl Committed {
     }
 }
 
-/// Of these voters those have an entry, with the same chain, where a power cut leaves it.
+/// Checks entry `index`, given the `holders` that have synced it with the leader's chain hash.
 ///
 /// # Errors
-/// When they are not the most.
+/// Fails if the holders are not a majority of `voters`.
 pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> Found {
     let held = voters
         .iter()
@@ -63,7 +66,7 @@ pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> Found {
         return Ok(());
     }
     let seen = format!(
-        "entry {index} is called committed, and of the voters {voters:?} only {holders:?} have it on their disks"
+        "entry {index} is reported as committed, but of voters {voters:?} only {holders:?} have it on disk"
     );
     Err((RULE, seen))
 }
@@ -82,42 +85,42 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_judged_once_and_only_behind_the_first_word_of_a_leader() {
+    fn checks_each_entry_once_and_only_after_first_leader_report() {
         let mut group = Committed::default();
         assert_eq!(group.said(&said(1, &[1, 2, 3], (5, 3))), None);
         assert_eq!(
             group.said(&said(1, &[1, 2, 3], (5, 5))),
             None,
-            "from before"
+            "appended before the first report"
         );
         assert_eq!(group.said(&said(1, &[1, 2, 3], (7, 6))), Some(6));
         assert_eq!(group.said(&said(1, &[1, 2, 3], (7, 6))), None, "again");
-        assert_eq!(group.said(&said(1, &[1, 2], (8, 8))), None, "other voters");
+        assert_eq!(group.said(&said(1, &[1, 2], (8, 8))), None, "the voter set changed");
         assert_eq!(group.said(&said(1, &[1, 2], (9, 9))), Some(9));
         assert_eq!(
             group.said(&said(2, &[1, 2], (9, 9))),
             None,
-            "another leader"
+            "the leader changed"
         );
     }
 
     #[test]
-    fn an_entry_that_most_have_holds() {
+    fn accepts_entry_on_majority() {
         assert_eq!(check(7, &[1, 2, 3], &[3, 1]), Ok(()));
         assert_eq!(check(7, &[1], &[1]), Ok(()));
     }
 
     #[test]
-    fn an_entry_that_too_few_have_is_found() {
+    fn detects_entry_on_minority() {
         let (rule, _) = check(7, &[1, 2, 3], &[2]).unwrap_err();
         assert_eq!(rule, RULE);
         let half = check(7, &[1, 2, 3, 4], &[1, 2]);
-        assert_eq!(half.unwrap_err().0, RULE, "half is not most");
+        assert_eq!(half.unwrap_err().0, RULE, "half is not a majority");
         let others = check(7, &[1, 2, 3], &[1, 8, 9]);
         assert_eq!(
             others.unwrap_err().0,
             RULE,
-            "who does not vote does not count"
+            "non-voters do not count"
         );
     }
 }

@@ -1,41 +1,42 @@
-//! A conversation keeps what its client said of the customer when it began, and shows nothing that no client of theirs has said
-//! or that the floor plan lacks.
+//! Invariant: a conversation keeps the customer attributes that it was opened with. It never shows
+//! an attribute that the customer's clients did not send or that the routing configuration does not
+//! declare.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a conversation keeps what is known of its customer";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "customer attributes are preserved";
 
-/// Names of attributes with their values.
+/// Customer attributes as (name, value) pairs.
 pub type Attributes = Vec<(String, String)>;
 
-/// What clients said of customers, as far as the floor plan declares it.
+/// The attributes that clients have sent, limited to those that the routing configuration declares.
 #[derive(Debug, Default)]
 pub struct Known {
-    /// By customer, whatever came of it.
+    /// All attributes sent for each customer, whether or not the call succeeded.
     said: BTreeMap<String, BTreeSet<(String, String)>>,
-    /// By the conversation that began with it.
+    /// The attributes that each conversation was opened with.
     begun: BTreeMap<String, Attributes>,
 }
 
 impl Known {
-    /// A client says this of its customer.
+    /// Records the attributes that a client sent for `customer`.
     pub fn says(&mut self, customer: &str, said: &Attributes) {
         let known = self.said.entry(customer.to_owned()).or_default();
         known.extend(said.iter().cloned());
     }
 
-    /// A conversation has begun with it.
+    /// Records the attributes that `conversation` was opened with.
     pub fn begun(&mut self, conversation: &str, said: Attributes) {
         self.begun.insert(conversation.to_owned(), said);
     }
 
-    /// Staff were shown this of the customer of a conversation.
+    /// Checks the customer attributes that an agent or supervisor was shown for a conversation.
     ///
     /// # Errors
-    /// When nobody said it, or what it began with is missing.
+    /// Fails if an attribute was never sent, or if one of the initial attributes is missing.
     pub fn shown(
         &self,
         (conversation, customer): (&str, &str),
@@ -45,14 +46,15 @@ impl Known {
         let is_said = |one: &(String, String)| said.is_some_and(|said| said.contains(one));
         if let Some((name, value)) = shown.iter().find(|one| !is_said(one)) {
             let seen =
-                format!("it shows {name} = {value} of its customer, which is not to be known");
+                format!("customer attribute {name} = {value} is shown, but it was never sent or is not declared");
             return Err((RULE, seen));
         }
         let begun = self.begun.get(conversation).into_iter().flatten();
         match begun.into_iter().find(|one| !shown.contains(one)) {
             Some((name, value)) => {
                 let seen =
-                    format!("it shows {shown:?} of its customer, and began with {name} = {value}");
+                    format!("the customer attributes are {shown:?}, but the conversation was opened with \
+                     {name} = {value}");
                 Err((RULE, seen))
             }
             None => Ok(()),
@@ -69,17 +71,17 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_is_shown_as_long_as_anybody_looks() {
+    fn shown_attributes_must_match_sent_attributes() {
         let (gold, seven) = (known("level", "gold"), known("orders", "7"));
         let mut all = Known::default();
         all.says("ada", &vec![gold.clone()]);
         all.begun("c1-5", vec![gold.clone()]);
         let at = ("c1-5", "ada");
         assert_eq!(all.shown(at, std::slice::from_ref(&gold)), Ok(()));
-        assert_eq!(all.shown(at, &[]).unwrap_err().0, RULE, "it is lost");
+        assert_eq!(all.shown(at, &[]).unwrap_err().0, RULE, "an initial attribute is missing");
         let more = [gold, seven.clone()];
-        assert_eq!(all.shown(at, &more).unwrap_err().0, RULE, "nobody said so");
+        assert_eq!(all.shown(at, &more).unwrap_err().0, RULE, "the attribute was never sent");
         all.says("ada", &vec![seven]);
-        assert_eq!(all.shown(at, &more), Ok(()), "it was said later");
+        assert_eq!(all.shown(at, &more), Ok(()), "the attribute was sent later");
     }
 }

@@ -1,48 +1,49 @@
-//! One leader in a term.
+//! Invariant: a Raft group has at most one leader per term.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "election safety";
 
-/// One life of a node's process: what it knew as a leader ends with it.
+/// One run of a node's process. A restart loses all leader state, so each run counts as a separate
+/// leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Life {
-    /// The node.
+    /// Index of the node.
     pub node: usize,
-    /// The number of the process among all.
+    /// Process number, unique across all nodes in the simulation.
     pub life: u64,
 }
 
-/// Who led a group in which term.
+/// The leader of one group in each term.
 #[derive(Debug, Default)]
 pub struct Leaders {
     by_term: BTreeMap<u64, Life>,
 }
 
 impl Leaders {
-    /// A process says that it leads in a term.
+    /// Records that a process claims leadership in `term`.
     ///
     /// # Errors
-    /// When another one led in that term, be it an earlier one of the same node.
+    /// Fails if another process led in that term, including an earlier process of the same node.
     pub fn leads(&mut self, life: Life, term: u64) -> Found {
         let node = life.node;
         match self.by_term.insert(term, life) {
             Some(other) if other.node != node => {
-                let seen = format!("node {node} leads, and node {} did", other.node);
+                let seen = format!("node {node} is the leader, but node {} already led in this term", other.node);
                 Err((RULE, seen))
             }
             Some(other) if other != life => {
-                let seen = format!("node {node} leads, and did before its process had ended");
+                let seen = format!("node {node} is the leader, but it already led in this term before it restarted");
                 Err((RULE, seen))
             }
             _ => Ok(()),
         }
     }
 
-    /// Terms in which somebody led.
+    /// Returns the number of terms that had a leader.
     #[must_use]
     pub fn terms(&self) -> u64 {
         self.by_term.len() as u64
@@ -56,7 +57,7 @@ mod tests {
     const FIRST: Life = Life { node: 0, life: 3 };
 
     #[test]
-    fn one_process_may_lead_in_a_term_and_say_so_again() {
+    fn same_process_may_report_leadership_repeatedly() {
         let mut leaders = Leaders::default();
         assert_eq!(leaders.leads(FIRST, 5), Ok(()));
         assert_eq!(leaders.leads(FIRST, 5), Ok(()));
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_in_a_term_are_found_also_where_both_are_one_node() {
+    fn detects_two_leaders_in_one_term_even_on_same_node() {
         for (node, life) in [(1, 4), (0, 4)] {
             let mut leaders = Leaders::default();
             assert_eq!(leaders.leads(FIRST, 5), Ok(()));

@@ -1,29 +1,30 @@
-//! What clients were told of one conversation.
-//! Promise: facts alone, as they were told; those that contradict each other are kept as the first one had it.
-//! Not here: what must hold of them (a file each).
+//! Client observations of one conversation.
+//!
+//! This module only stores observations, and the first of two conflicting observations is the one
+//! that is kept. The sibling modules define the invariants over them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One message as somebody sees it: its place and its id.
+/// A message as a client observed it: (sequence number, message ID).
 pub type Seen = (u64, String);
 
-/// What was told of one conversation.
+/// Everything that clients have observed about one conversation.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// Each message by its place, as it was first seen by anybody.
+    /// The message ID first observed at each sequence number.
     pub by_place: BTreeMap<u64, String>,
-    /// Each message's place.
+    /// The sequence number of each message ID.
     pub by_id: BTreeMap<String, u64>,
-    /// When a message was acknowledged, microseconds.
+    /// The time at which each message was acknowledged, in microseconds.
     pub acknowledged: BTreeMap<String, u64>,
-    /// Messages that were refused for good.
+    /// IDs of messages that were definitively refused.
     pub refused: BTreeSet<String>,
-    /// The highest place that a read saw, and when that read came back.
+    /// For each read, the highest sequence number that it saw and its return time in microseconds.
     pub reads: Vec<(u64, u64)>,
 }
 
 impl Facts {
-    /// A message stands at a place, by anybody's word.
+    /// Records that a client observed message `id` at `sequence`.
     pub fn place(&mut self, place: u64, id: &str) {
         self.by_place.insert(place, id.to_owned());
         self.by_id.insert(id.to_owned(), place);

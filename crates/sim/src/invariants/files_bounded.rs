@@ -1,42 +1,46 @@
-//! Files are bounded: a node's log is no longer than its snapshots allow, and nothing is left over beside it.
+//! Invariant: disk usage is bounded. A node compacts its log after snapshots and leaks no snapshot
+//! files.
 
 use std::path::Path;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "files are bounded";
-/// The folder of the audit journal, which the configuration bounds by days and GiB.
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "disk usage is bounded";
+/// Directory of the audit journal. It is excluded here because it has its own age and size limits.
 const JOURNAL: &str = "journal";
-/// Segments that a group may need before it must take a snapshot, as the log counts them; one that nobody leads may need
-/// twice as many before its end is written once more.
+/// Maximum log segments that one group may retain. The log forces a snapshot at 16, and a
+/// leaderless group may reach twice that before its tail is rewritten.
 const SEGMENTS_MAX: u64 = 2 * 16;
-/// Segments for what comes while a snapshot is due and cannot be taken: a disk or a node stands still for 20 s at most.
+/// Extra segments for entries written while a snapshot is due but blocked. A disk or node stalls
+/// for at most 20 s.
 const SEGMENTS_WHILE_DUE: u64 = 16;
-/// The segment that is written and the one that is made ready.
+/// The active segment and the preallocated next one.
 const SEGMENTS_AT_HAND: u64 = 2;
-/// A batch that is larger than a segment makes its segment longer: what is written once more, or what a member gets at once
-/// that was away.
+/// Allowance for segments enlarged by an oversized batch, such as a rewritten tail or a follower
+/// catching up.
 const LONGER_BYTES: u64 = 4 << 20;
-/// Snapshots of one group: the present one, the one before while it is read, one that is received and one that is made.
+/// Maximum snapshots per group: the current one, the previous one while it is being read, one being
+/// received and one being built.
 const SNAPSHOTS_OF_GROUP: usize = 4;
 
-/// So much may come before the first snapshot, however small it is: what comes between two looks of the upkeep.
+/// Bytes that may be appended between two maintenance passes. This much is allowed even before the
+/// first snapshot, however small that is.
 const SINCE_BYTES_MIN: u64 = 64 * 1024;
 
-/// From what the bounds are derived.
+/// The node settings from which the file bounds are derived.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Bytes of one segment of the log, as the configuration has it.
+    /// Configured size of one log segment, in bytes.
     pub segment_bytes: u64,
-    /// Groups of which the node has a replica, those that it has left among them.
+    /// Number of groups with a replica on the node, including groups that the node has left.
     pub groups: usize,
 }
 
-/// The files of one node, with their lengths.
+/// Checks the files of one node, given as (path, size in bytes).
 ///
 /// # Errors
-/// When the log or the number of snapshots is over its bound.
+/// Fails if the log size or the number of snapshots exceeds its bound.
 pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)>) -> Found {
     let (mut log_bytes, mut snapshots) = (0, Vec::new());
     for (path, bytes) in files {
@@ -52,54 +56,56 @@ pub fn check<'f>(limits: Limits, files: impl IntoIterator<Item = (&'f Path, u64)
     let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_AT_HAND;
     let most = segments * limits.segment_bytes + LONGER_BYTES;
     if log_bytes > most {
-        let seen = format!("the log has {log_bytes} bytes, and {most} are the most");
+        let seen = format!("the log is {log_bytes} bytes, above the limit of {most}");
         return Err((RULE, seen));
     }
     let most = SNAPSHOTS_OF_GROUP * limits.groups;
     if snapshots.len() > most {
         let (count, names) = (snapshots.len(), snapshots.join(", "));
-        let seen = format!("there are {count} snapshots, and {most} are the most: {names}");
+        let seen = format!("there are {count} snapshots, above the limit of {most}: {names}");
         return Err((RULE, seen));
     }
     Ok(())
 }
 
-/// What the log of one group holds while nothing disturbs it.
+/// The size of one group's log in steady state.
 #[derive(Debug, Clone, Copy)]
 pub struct Held {
-    /// Entries that the last snapshot has too.
+    /// Number of retained entries that the latest snapshot already covers.
     pub behind: u64,
-    /// Bytes of the records that came after it.
+    /// Bytes of records appended since the latest snapshot.
     pub since_bytes: u64,
 }
 
-/// What it may hold.
+/// The limits on one group's log.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// `limits.keep_entries`.
+    /// The configured number of entries to retain behind a snapshot.
     pub keep_entries: u64,
-    /// `limits.snapshot_log_mib`, in bytes.
+    /// The `raft.snapshot_threshold_mib` setting, converted to bytes.
     pub snapshot_log_bytes: u64,
-    /// The largest snapshot of the node, in bytes.
+    /// Size of the node's largest snapshot, in bytes.
     pub snapshot_bytes: u64,
 }
 
-/// The log of one group, once its upkeep had the time to do what is due.
+/// Checks one group's log after maintenance has had time to compact it.
 ///
 /// # Errors
-/// When it keeps more entries behind its snapshot than it was told to, or a snapshot is long due.
+/// Fails if the log retains more entries behind its snapshot than configured, or if a snapshot is
+/// long overdue.
 pub fn check_group(bounds: Bounds, held: Held) -> Found {
     if held.behind > bounds.keep_entries {
         let (behind, most) = (held.behind, bounds.keep_entries);
-        let seen = format!("{behind} entries are kept behind a snapshot, and {most} are the most");
+        let seen = format!("{behind} entries are retained behind the snapshot, above the limit of {most}");
         return Err((RULE, seen));
     }
-    // One is due after twice the last one. Records are up to twice as long as what is in them, by which that is counted.
+    // A snapshot is due when the payloads appended reach twice the size of the last one. Records
+    // are up to twice as large as their payloads.
     let due = bounds.snapshot_log_bytes.max(2 * bounds.snapshot_bytes);
     let most = 2 * due + SINCE_BYTES_MIN;
     if held.since_bytes > most {
         let since = held.since_bytes;
-        let seen = format!("{since} bytes came since the last snapshot, and {most} are the most");
+        let seen = format!("{since} bytes were appended since the last snapshot, above the limit of {most}");
         return Err((RULE, seen));
     }
     Ok(())
@@ -110,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_keeps_what_it_was_told_to_throw_away_is_found() {
+    fn detects_uncompacted_group_log() {
         let bounds = Bounds {
             keep_entries: 20,
             snapshot_log_bytes: 0,
@@ -131,7 +137,7 @@ mod tests {
     };
 
     #[test]
-    fn a_log_and_snapshots_within_their_bounds_hold() {
+    fn accepts_log_and_snapshots_within_bounds() {
         let files = [
             ("log/0000000001.wal", 5_000 + LONGER_BYTES),
             ("journal/2026-01-01-0000000001.wal", 1 << 40),
@@ -142,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_over_its_bound_is_found() {
+    fn detects_oversized_log() {
         let files = [
             ("log/0000000001.wal", 4_000 + LONGER_BYTES),
             ("log/0000000002.wal.new", 1_001),
@@ -152,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_that_are_left_over_are_found() {
+    fn detects_leaked_snapshots() {
         let names: Vec<String> = (0..9).map(|n| format!("snap/{n}.snap")).collect();
         let files = names.iter().map(|name| (Path::new(name.as_str()), 1));
         assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);

@@ -1,39 +1,42 @@
-//! The floor is shown as it is stored: what clients read of queues and of agents' capacity is what the entries make at
-//! the index that the read names.
+//! Invariant: the queue and agent statistics that clients read match the cell state at the log
+//! index given in the response.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{Breach, Found};
 
-/// The rule's name.
-pub const RULE: &str = "the floor is shown as it is stored";
-/// Indexes that are remembered: an answer that is older is not compared.
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "reported statistics match the cell state";
+/// Maximum number of log indexes retained. Older responses are not checked.
 const KNOWN_MAX: usize = 4_096;
-/// Answers that wait until somebody has shown the entry that they name.
+/// Maximum number of responses waiting for the checker to reach their log index.
 const WAITING_MAX: usize = 256;
 
-/// Entries that may have come while somebody asked several cells: with more there are too many ways to add them up.
+/// Maximum entries applied during a multi-cell query for it to be checked. More would give too many
+/// combinations to search.
 const MORE_MAX: u64 = 24;
-/// A cell has at least so many entries when it is judged with others: far more than come during a call, so that a sum
-/// without it is seen to be too small.
+/// Minimum number of entries in each cell before multi-cell responses are checked. This far exceeds
+/// the entries applied during one call, so an index sum that omits a cell is recognizably too
+/// small.
 const FROM_MIN: u64 = 8 * MORE_MAX;
 
-/// What a queue holds: waiting, offered, active, on hold, in wrap-up.
+/// A queue's conversation counts: waiting, offered, active, on hold and in wrap-up.
 pub type OfQueue = [u64; 5];
-/// Units that an agent has in use, and has in all.
+/// An agent's capacity units: (in use, total).
 pub type OfAgent = (u64, u64);
 
-/// Queues and agents by name, all of them or those that were asked for.
+/// Statistics for all queues and agents, or for the subset that a client requested.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Floor {
-    /// Queues.
+    /// Conversation counts by queue name.
     pub queues: BTreeMap<String, OfQueue>,
-    /// Agents.
+    /// Capacity usage by agent name.
     pub agents: BTreeMap<String, OfAgent>,
 }
 
-/// The floor of one cell, by index. Most entries leave it as it was: those share one.
+/// The expected statistics of one cell at each log index. Consecutive entries that change nothing
+/// share one value.
 #[derive(Debug, Default)]
 pub struct Floors {
     made: BTreeMap<u64, Arc<Floor>>,
@@ -41,15 +44,16 @@ pub struct Floors {
 }
 
 impl Floors {
-    /// What the entries up to the last index make.
+    /// Returns the expected statistics at the latest index.
     pub fn last(&self) -> Option<&Arc<Floor>> {
         self.made.last_key_value().map(|(_, floor)| floor)
     }
 
-    /// The entries up to an index make this floor.
+    /// Records the expected statistics at `index` and checks any responses that were waiting for
+    /// it.
     ///
     /// # Errors
-    /// When somebody was shown another for that index before.
+    /// Fails if a client was already shown different statistics for that index.
     pub fn made(&mut self, index: u64, floor: Arc<Floor>) -> Found {
         let (now, later): (VecDeque<_>, VecDeque<_>) =
             self.waiting.drain(..).partition(|(at, _)| *at <= index);
@@ -62,10 +66,11 @@ impl Floors {
             .try_for_each(|(at, shown)| self.compare(*at, shown))
     }
 
-    /// Somebody was shown this for an index.
+    /// Checks the statistics that a client was shown for `index`, or defers the check until that
+    /// index is known.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if they differ from the expected statistics.
     pub fn shown(&mut self, index: u64, shown: Floor) -> Found {
         let last = self.made.last_key_value().map(|(index, _)| *index);
         if last.is_some_and(|last| index <= last) {
@@ -91,10 +96,12 @@ impl Floors {
     }
 }
 
-/// One of several cells whose numbers were shown together: its floors, and the entry that whoever asked was sure to see.
+/// One cell's share of a merged response: its history, and the index that it had applied when the
+/// call started.
 pub type Part<'f> = (&'f Floors, u64);
 
-/// Whether enough is known of all cells to judge what was shown for the sum of their indexes.
+/// Returns true if every cell's history is long enough to check a response whose indexes add up to
+/// `sum`.
 pub fn is_known(parts: &[Part<'_>], sum: u64) -> bool {
     let more = more_of(parts, sum).unwrap_or(0);
     let reaches = |(floors, from): &Part<'_>| {
@@ -104,13 +111,14 @@ pub fn is_known(parts: &[Part<'_>], sum: u64) -> bool {
     parts.iter().all(reaches)
 }
 
-/// Somebody was shown this for the sum of the indexes of several cells. Nobody says how many entries of each are in it:
-/// any number will do that makes the floor.
+/// Checks statistics merged from several cells whose applied indexes add up to `sum`. The response
+/// does not give the individual indexes, so any combination that yields the statistics is accepted.
 ///
-/// An edge that has just begun asks the cells that it has heard of by then: with one left out the sum is too small.
+/// An edge that just started may not know every cell yet. Its sum is then too small and the check
+/// is skipped.
 ///
 /// # Errors
-/// When the entries make another.
+/// Fails if no combination of indexes yields the statistics.
 pub fn check_sum(parts: &[Part<'_>], sum: u64, shown: &Floor) -> Found {
     let Some(more) = more_of(parts, sum) else {
         return Ok(());
@@ -119,11 +127,11 @@ pub fn check_sum(parts: &[Part<'_>], sum: u64, shown: &Floor) -> Found {
     if more > MORE_MAX || parts.iter().any(forgotten) || adds_up(parts, more, shown, &mut vec![]) {
         return Ok(());
     }
-    let seen = format!("{shown:?} was shown for entries up to {sum} in all, which never was so");
+    let seen = format!("the response at index sum {sum} matches no combination of cell states: {shown:?}");
     Err((RULE, seen))
 }
 
-/// How many entries are in a sum beyond those that were known.
+/// Returns the number of entries that `sum` includes beyond the cells' starting indexes.
 fn more_of(parts: &[Part<'_>], sum: u64) -> Option<u64> {
     sum.checked_sub(parts.iter().map(|(_, from)| from).sum())
 }
@@ -144,7 +152,8 @@ fn adds_up<'f>(parts: &[Part<'f>], more: u64, shown: &Floor, chosen: &mut Vec<&'
     })
 }
 
-/// Lines are those of all cells together; an agent is shown as one of them has it.
+/// Returns true if each queue count is the sum over all cells and each agent matches at least one
+/// cell.
 fn is_sum(cells: &[&Floor], shown: &Floor) -> bool {
     let line = |(name, numbers): (&String, &OfQueue)| {
         let of_cells = cells.iter().filter_map(|cell| cell.queues.get(name));
@@ -170,7 +179,7 @@ fn same<N: PartialEq + std::fmt::Debug>(
         true => Ok(()),
         false => {
             let seen =
-                format!("{kind} {name} was shown as {shown:?} at entry {index}, and is {made:?}");
+                format!("{kind} {name} was reported as {shown:?} at entry {index}, expected {made:?}");
             Err((RULE, seen))
         }
     }
@@ -192,16 +201,16 @@ mod tests {
     }
 
     #[test]
-    fn what_the_entries_make_may_be_shown_whole_or_in_part() {
+    fn accepts_full_or_partial_matching_stats() {
         let mut floors = Floors::default();
         assert_eq!(made(&mut floors, 7, floor(25)), Ok(()));
         assert_eq!(floors.shown(7, floor(25)), Ok(()));
         assert_eq!(floors.shown(7, Floor::default()), Ok(()));
-        assert_eq!(floors.shown(3, floor(0)), Ok(()), "not remembered");
+        assert_eq!(floors.shown(3, floor(0)), Ok(()), "this index is not retained");
     }
 
     #[test]
-    fn another_load_or_line_is_found() {
+    fn detects_wrong_agent_or_queue_stats() {
         let mut floors = Floors::default();
         assert_eq!(made(&mut floors, 7, floor(25)), Ok(()));
         assert_eq!(floors.shown(7, floor(50)).unwrap_err().0, RULE);
@@ -214,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_ahead_of_what_is_known_is_found_later() {
+    fn defers_check_until_index_is_known() {
         let mut floors = Floors::default();
         assert_eq!(floors.shown(7, floor(50)), Ok(()));
         assert_eq!(made(&mut floors, 6, floor(25)), Ok(()));
@@ -222,7 +231,7 @@ mod tests {
         assert_eq!(made(&mut floors, 8, floor(25)), Ok(()), "once");
     }
     #[test]
-    fn what_two_cells_show_together_is_what_both_had_at_one_moment() {
+    fn merged_stats_must_match_a_combination_of_cell_states() {
         let (mut here, mut there) = (Floors::default(), Floors::default());
         for (index, used) in [(205, 0), (206, 25)] {
             assert_eq!(made(&mut here, index, floor(used)), Ok(()));
@@ -240,6 +249,6 @@ mod tests {
         };
         assert_eq!(check_sum(&parts, 411, &twice).unwrap_err().0, RULE);
         let of_one = check_sum(&parts, 206, &floor(50));
-        assert_eq!(of_one, Ok(()), "the other one was not asked");
+        assert_eq!(of_one, Ok(()), "the second cell was not queried");
     }
 }

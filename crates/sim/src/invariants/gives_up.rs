@@ -1,20 +1,21 @@
-//! A node gives up only for its disk: whoever looks after it starts it again, and that must not hide why it had to.
+//! Invariant: a node fails fatally only if its disk has failed. Without this check, automatic
+//! restarts would hide other fatal errors.
 
 use std::fmt;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a node gives up only for its disk";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "only disk failures are fatal to a node";
 
-/// A node does not start, its log takes nothing any more, or its process has ended unasked.
+/// Checks a fatal error: a failed start, a failed log or an unexpected exit.
 ///
 /// # Errors
-/// When its disk is not to blame.
+/// Fails if the node's disk is healthy.
 pub fn check(disk_has_failed: bool, why: impl fmt::Display) -> Found {
     match disk_has_failed {
         true => Ok(()),
-        false => Err((RULE, format!("its disk is sound, and it says: {why}"))),
+        false => Err((RULE, format!("the disk is healthy, but the node failed with: {why}"))),
     }
 }
 
@@ -23,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_gives_up_with_a_sound_disk_is_found() {
+    fn detects_fatal_error_with_healthy_disk() {
         assert_eq!(check(true, "the log has failed"), Ok(()));
         let (rule, seen) = check(false, "the log has failed").unwrap_err();
         assert!(rule == RULE && seen.ends_with("the log has failed"));

@@ -1,5 +1,8 @@
-//! What a conversation takes of an agent of another cell is taken in that cell too, which alone answers for the capacity: else
-//! the agent is given more than there is room for, and neither cell breaks a rule of its own.
+//! Invariant: capacity that a conversation uses on a remote agent is also reserved in the agent's
+//! own cell.
+//!
+//! Only that cell enforces the agent's capacity. Without the reservation, the agent could be
+//! overbooked while both cells satisfy their local invariants.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +14,25 @@ use domain::ids::{ConversationId, LogIndex, OfferId};
 
 use super::Breach;
 
-/// The rule's name.
-pub const RULE: &str = "units of another cell's agent are taken in that cell";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "remote agent capacity is reserved in the agent's cell";
 
-/// Claims that were held without their slot at the last look. Either state may lack an entry that the other cell has acted on
-/// already, so that it counts once both have gone on.
+/// Granted remote agent requests that had no matching reservation at the last check.
+///
+/// Either cell's state may lag the other, so a mismatch is a violation only after both cells have
+/// applied further entries.
 #[derive(Debug, Default)]
 pub struct Uncovered {
-    /// The last entries of the conversation's cell and of the agent's when it was first seen.
+    /// The applied indexes of the conversation's cell and the agent's cell when each mismatch was
+    /// first seen.
     since: BTreeMap<OfferId, (LogIndex, LogIndex)>,
 }
 
 impl Uncovered {
-    /// One more look at the states of all cells.
+    /// Checks the current states of all cells.
     ///
     /// # Errors
-    /// Names the conversation and the agent whose units are not taken.
+    /// Fails with the conversation and the agent whose capacity is not reserved.
     pub fn check(&mut self, cells: &[&State]) -> Result<(), (About, Breach)> {
         let before = std::mem::take(&mut self.since);
         for (ours, offer, guest, found) in cells.iter().flat_map(|state| held(state)) {
@@ -41,7 +47,7 @@ impl Uncovered {
             let now = (ours.meta().applied, theirs.meta().applied);
             let since = before.get(&offer).copied().unwrap_or(now);
             if since.0 < now.0 && since.1 < now.1 {
-                let seen = format!("claim {offer} is held, and its cell has taken {slot:?}");
+                let seen = format!("remote agent request {offer} is granted, but the reservation in the agent's cell is {slot:?}");
                 return Err((About::Both(found.id, guest.agent.clone()), (RULE, seen)));
             }
             self.since.insert(offer, since);
@@ -50,7 +56,8 @@ impl Uncovered {
     }
 }
 
-/// The conversations of a cell that take units of another one's agents, each with its claim.
+/// Returns the conversations in `state` that use a remote agent's capacity, each with its request
+/// ID.
 fn held(state: &State) -> impl Iterator<Item = (&State, OfferId, &Guest, &Conversation)> {
     let cell = state.meta().cell;
     let guests = state.across().guests.iter();
@@ -77,7 +84,8 @@ mod tests {
     use super::super::made::{apply, cell, log_in, open};
     use super::*;
 
-    /// A conversation of the first cell that is offered to an agent of the second one, with its claim.
+    /// Builds two cells in which a conversation in the first is offered to an agent in the second.
+    /// Also returns the offer ID.
     fn offered() -> (Cell, Cell, OfferId) {
         let mut ours = cell(1, vec![open("ann")]);
         let mut theirs = cell(2, vec![log_in("grace-miller")]);
@@ -89,11 +97,11 @@ mod tests {
         };
         apply(&mut ours, Command::StartClaim(claim));
         let Some(Due::Reserve(asked)) = ours.state().due_across(ours.state().now()).pop() else {
-            panic!("an agent is wanted");
+            panic!("expected a reservation request");
         };
         let offer = asked.offer;
         let Done::Claimed(answer) = apply(&mut theirs, Command::Reserve(asked)) else {
-            panic!("it is answered");
+            panic!("expected a response to the reservation request");
         };
         let answered = ClaimAnswered { offer, answer };
         apply(&mut ours, Command::ClaimAnswered(answered));
@@ -102,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_is_freed_while_its_claim_is_held_is_found_once_both_cells_have_gone_on() {
+    fn detects_missing_reservation_after_both_cells_advance() {
         let (mut ours, mut theirs, offer) = offered();
         let mut uncovered = Uncovered::default();
         let mut look = |ours: &Cell, theirs: &Cell| {
@@ -118,7 +126,7 @@ mod tests {
         apply(&mut theirs, Command::Settle(Settle { offer, end }));
         assert_eq!(look(&ours, &theirs), None);
         apply(&mut theirs, Command::tick());
-        assert_eq!(look(&ours, &theirs), None, "the first may be behind");
+        assert_eq!(look(&ours, &theirs), None, "the first cell may be lagging");
         apply(&mut ours, Command::tick());
         assert_eq!(look(&ours, &theirs), Some(RULE));
     }

@@ -1,35 +1,36 @@
-//! A node that lost its disk never comes back under its id: nobody knows any more for whom it voted and what it had.
+//! Invariant: a node that lost its disk never rejoins under its old ID, because its votes and log
+//! are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a node id goes with its disk";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "node IDs are not reused after disk loss";
 
-/// Which ids there are, and which went with their disks.
+/// Tracks the node IDs in use and those retired by a disk loss.
 #[derive(Debug, Default)]
 pub struct Ids {
-    /// By node, in its present life or the last one.
+    /// The current or most recent ID of each node, by node index.
     of: BTreeMap<usize, u64>,
     lost: BTreeSet<u64>,
 }
 
 impl Ids {
-    /// A node has started under an id.
+    /// Records that `node` started with `id`.
     ///
     /// # Errors
-    /// When a disk that is gone had it.
+    /// Fails if the ID belonged to a lost disk.
     pub fn starts(&mut self, node: usize, id: u64) -> Found {
         if self.lost.contains(&id) {
-            let seen = format!("it has started as node {id}, whose disk is gone");
+            let seen = format!("the node started with ID {id}, which belonged to a lost disk");
             return Err((RULE, seen));
         }
         self.of.insert(node, id);
         Ok(())
     }
 
-    /// The disk of a node is gone, and all that it held.
+    /// Retires the ID of `node` because its disk was lost.
     pub fn lost_disk(&mut self, node: usize) {
         self.lost.extend(self.of.remove(&node));
     }
@@ -40,11 +41,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_comes_back_with_an_empty_disk_and_its_old_id_is_found() {
+    fn detects_id_reuse_after_disk_loss() {
         let mut ids = Ids::default();
         assert_eq!(ids.starts(0, 1), Ok(()));
         assert_eq!(ids.starts(1, 2), Ok(()));
-        assert_eq!(ids.starts(0, 1), Ok(()), "its disk is what it was");
+        assert_eq!(ids.starts(0, 1), Ok(()), "the disk is intact");
         ids.lost_disk(0);
         assert_eq!(ids.starts(0, 1).unwrap_err().0, RULE);
         assert_eq!(ids.starts(0, 3), Ok(()));

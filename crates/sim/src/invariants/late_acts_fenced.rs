@@ -1,29 +1,29 @@
-//! Late acts of an earlier owner are fenced by the owner epoch.
+//! Invariant: the owner epoch fences actions from a conversation's previous owner.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "late acts of an earlier owner are fenced";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "actions of a previous owner are fenced";
 
-/// What became of an act.
+/// The outcome of an agent's action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
-    /// It was done.
+    /// The action succeeded.
     Done,
-    /// It was not, as far as anybody knows.
+    /// The action is not known to have succeeded.
     NotDone,
 }
 
-/// An agent acted in an epoch, when the one in force was known to be another.
+/// Checks an action that `agent` sent with `epoch` when the owner epoch was known to be `current`.
 ///
 /// # Errors
-/// When it was done in an earlier one.
+/// Fails if the action succeeded with a stale epoch.
 pub fn check(agent: &str, (epoch, in_force): (u64, u64), act: Act) -> Found {
     match act == Act::Done && epoch < in_force {
         false => Ok(()),
         true => Err((
             RULE,
-            format!("{agent} spoke in epoch {epoch}, which has passed"),
+            format!("an action by {agent} succeeded with stale epoch {epoch}"),
         )),
     }
 }
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_act_that_is_done_is_found() {
+    fn detects_successful_stale_action() {
         assert_eq!(check("ana", (3, 3), Act::Done), Ok(()));
         assert_eq!(check("ana", (2, 3), Act::NotDone), Ok(()));
         let (rule, _) = check("ana", (2, 3), Act::Done).unwrap_err();

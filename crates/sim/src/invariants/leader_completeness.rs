@@ -1,31 +1,32 @@
-//! A leader's log reaches as far as what was applied in the terms before its own.
+//! Invariant: a leader's log contains every entry that was applied in earlier terms.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "leader completeness";
 
-/// The last entry of each term that was applied anywhere.
+/// The highest index applied on any node, for each term.
 #[derive(Debug, Default)]
 pub struct LastOfTerms {
     by_term: BTreeMap<u64, u64>,
 }
 
 impl LastOfTerms {
-    /// An entry was applied.
+    /// Records that the entry at `index`, created in `term`, was applied.
     pub fn applied(&mut self, index: u64, term: u64) {
         let last = self.by_term.entry(term).or_default();
         *last = (*last).max(index);
     }
 
-    /// A node began to lead in a term, and the last entry that its log had until then was `had`.
+    /// Checks a node that was elected in `term` with a log ending at `last_index`.
     ///
     /// # Errors
-    /// When an entry of an earlier term was applied that its log does not reach.
+    /// Fails if an entry of an earlier term was applied beyond the end of that log.
     pub fn began(&self, node: usize, term: u64, had: u64) -> Found {
-        // A later leader may commit entries of earlier terms that this one rightly lacked (the Raft paper, figure 8).
+        // A later leader may commit entries of earlier terms that this leader legitimately lacked
+        // (Raft paper, figure 8).
         if self.by_term.keys().next_back() > Some(&term) {
             return Ok(());
         }
@@ -33,7 +34,8 @@ impl LastOfTerms {
         match earlier {
             Some(index) if index > had => {
                 let seen = format!(
-                    "node {node} began to lead with a log up to {had}; entry {index} was applied before"
+                    "node {node} was elected with a log ending at {had}, but entry {index} was \
+                     already applied"
                 );
                 Err((RULE, seen))
             }
@@ -47,11 +49,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_with_a_log_that_is_too_short_is_found() {
+    fn detects_leader_with_incomplete_log() {
         let mut applied = LastOfTerms::default();
         (0..3).for_each(|index| applied.applied(index, 1));
         assert_eq!(applied.began(1, 2, 2), Ok(()));
-        assert_eq!(applied.began(1, 1, 0), Ok(()), "of its own term");
+        assert_eq!(applied.began(1, 1, 0), Ok(()), "entries of the leader's own term do not count");
         let (rule, _) = applied.began(2, 3, 1).unwrap_err();
         assert_eq!(rule, RULE);
         applied.applied(3, 4);

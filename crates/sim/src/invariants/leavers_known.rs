@@ -1,5 +1,5 @@
-//! Who has left is known to be gone: a leader tells the machine when a customer's last stream has ended, or nobody would ever
-//! give up what that customer has left behind.
+//! Invariant: when a customer's last stream closes, the leader records the disconnect in the state
+//! machine. Otherwise the conversation would never be marked as abandoned.
 
 use std::collections::BTreeMap;
 
@@ -7,45 +7,50 @@ use domain::ids::ConversationId;
 
 use super::Breach;
 
-/// The rule's name.
-pub const RULE: &str = "who has left is known to be gone";
-/// A leader gives customers 15 s to come back before it counts them, and is judged after twice as many looks, one a second.
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "customer disconnects are detected";
+/// Number of polls, one per second, before a new leader is checked. This is twice the 15 s that a
+/// leader gives customers to reconnect.
 const COUNTED_AFTER: u32 = 30;
-/// An entry under way when a customer left, and the one that tells of it, are applied after four looks.
+/// Number of polls allowed for recording a disconnect. An entry already in flight and the
+/// disconnect entry are both applied within four.
 const TOLD_AFTER: u32 = 8;
 
-/// What a leader's machine believes of customers of whom no stream is left.
+/// One observation of a leader, listing the customers that it considers connected but that have no
+/// open stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// Which of the times it is between two ends of all streams.
+    /// Generation number that changes whenever all of the leader's streams are closed together.
     pub since: u64,
-    /// The last entry applied.
+    /// Index of the last applied entry.
     pub applied: u64,
-    /// The last entry of the log.
+    /// Index of the last entry in the log.
     pub last_log: u64,
-    /// Its disk is short of room: it may refuse every entry, and then none waits.
+    /// True if the leader's disk is full. It may then reject every proposal, even though no entries
+    /// appear pending.
     pub lacks_room: bool,
-    /// Conversations whose customer is believed to be there, and is not.
+    /// Conversations whose customer is recorded as connected but has no stream.
     pub unattended: Vec<ConversationId>,
 }
 
-/// One leader, looked at once a second.
+/// Checks one leader for missed disconnects. Expects one observation per second.
 #[derive(Debug, Default)]
 pub struct Leavers {
     since: Option<u64>,
-    /// Looks that count: everything that was in the log at the one before is applied.
+    /// Number of polls at which the log seen by the previous counted poll was fully applied.
     looks: u32,
-    /// The end of the log at the last of them.
+    /// Index of the last log entry at the most recent counted poll.
     last_log: u64,
-    /// In how many of them in a row each was unattended.
+    /// For each conversation, the number of consecutive counted polls in which its disconnect was
+    /// unrecorded.
     unattended: BTreeMap<ConversationId, u32>,
 }
 
 impl Leavers {
-    /// A leader that a quorum confirms was looked at.
+    /// Checks an observation of a leader that has a confirmed quorum.
     ///
     /// # Errors
-    /// Names a conversation whose customer left some time ago.
+    /// Fails with a conversation whose customer's disconnect has gone unrecorded for too long.
     pub fn look(&mut self, seen: &Seen) -> Result<(), (ConversationId, Breach)> {
         if self.since != Some(seen.since) {
             *self = Self {
@@ -72,7 +77,7 @@ impl Leavers {
         match told.find(|(_, looks)| **looks > TOLD_AFTER) {
             None => Ok(()),
             Some((id, _)) => {
-                let seen = "its customer left, and the machine believes that customer to be there";
+                let seen = "the customer disconnected, but the state machine still records them as connected";
                 Err((*id, (RULE, seen.to_owned())))
             }
         }
@@ -93,7 +98,7 @@ mod tests {
         }
     }
 
-    /// A leader that has counted its customers.
+    /// Returns a tracker whose leader is past the reconnect grace period.
     fn settled() -> Leavers {
         let mut leavers = Leavers::default();
         for index in 0..u64::from(COUNTED_AFTER) {
@@ -103,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_who_left_and_is_believed_to_be_there_is_found() {
+    fn detects_unrecorded_disconnect() {
         let mut leavers = settled();
         let mut looks = (100..).map(|index| leavers.look(&seen(1, index, &["c1-5"])));
         let found = looks.find_map(Result::err).unwrap();
@@ -111,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_or_was_lost_with_all_others_is_not() {
+    fn allows_reconnects_and_stream_resets() {
         let mut leavers = settled();
         for index in 100_u64..200 {
             let left: &[&str] = if index.is_multiple_of(8) {
@@ -127,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_room_has_its_time_again_once_it_has_room() {
+    fn full_disk_restarts_the_deadline() {
         let mut leavers = settled();
         let left = seen(1, 100, &["c1-5"]);
         let full = Seen {
@@ -144,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_held_against_a_leader_whose_entries_wait() {
+    fn ignores_leader_with_unapplied_entries() {
         let mut leavers = settled();
         let waiting = Seen {
             last_log: 101,

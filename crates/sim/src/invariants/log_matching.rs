@@ -1,30 +1,30 @@
-//! Log matching: two logs that have a record at the same index have the same chain there, and so the same records up to
-//! it.
+//! Invariant: two logs with an applied record at the same index have the same chain hash there, and
+//! therefore identical records up to it.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "log matching";
-/// Chains that are remembered; a node that was away for longer is compared from there on.
+/// Maximum number of chain hashes retained for comparison. Older records are not checked.
 const KNOWN_MAX: usize = 100_000;
 
-/// The chain of each applied record, as the first node has it that showed one.
+/// The chain hash of each applied record, with the first node that reported it.
 #[derive(Debug, Default)]
 pub struct Chains {
     by_index: BTreeMap<u64, ([u8; 16], usize)>,
 }
 
 impl Chains {
-    /// The record of an applied entry has this chain in the log of a node.
+    /// Checks the chain hash that `node` has for the applied entry at `index`.
     ///
     /// # Errors
-    /// When it has another in that of another node.
+    /// Fails if another node reported a different hash.
     pub fn shown(&mut self, node: usize, index: u64, chain: [u8; 16]) -> Found {
         let (first, by) = *self.by_index.entry(index).or_insert((chain, node));
         if first != chain {
-            let seen = format!("its chain in the log of node {node} is not that of node {by}");
+            let seen = format!("the chain hash on node {node} differs from the one on node {by}");
             return Err((RULE, seen));
         }
         if self.by_index.len() > KNOWN_MAX {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_chain_at_every_node_holds() {
+    fn accepts_same_chain_on_every_node() {
         let mut chains = Chains::default();
         assert_eq!(chains.shown(0, 4, [1; 16]), Ok(()));
         assert_eq!(chains.shown(1, 4, [1; 16]), Ok(()));
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn another_chain_at_the_same_index_is_found() {
+    fn detects_different_chain_at_same_index() {
         let mut chains = Chains::default();
         assert_eq!(chains.shown(0, 4, [1; 16]), Ok(()));
         let (rule, seen) = chains.shown(2, 4, [2; 16]).unwrap_err();

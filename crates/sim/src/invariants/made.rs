@@ -1,4 +1,4 @@
-//! Cells with the sample floor plan, for the tests of rules that look at several.
+//! Test fixtures for invariants that span several cells.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(super) fn log_in(agent: &str) -> Command {
     })
 }
 
-/// The next entry of a cell, which is not refused.
+/// Applies `command` as the cell's next entry. Panics if it is refused.
 pub(super) fn apply(cell: &mut Cell, command: Command) -> Done {
     let entry = Entry {
         at: CellTime(0),
@@ -40,7 +40,7 @@ pub(super) fn apply(cell: &mut Cell, command: Command) -> Done {
     cell.apply(index, &entry).reply.unwrap()
 }
 
-/// A cell after the floor plan and these commands.
+/// Builds a cell that has adopted the sample routing configuration and applied `commands`.
 pub(super) fn cell(id: u32, commands: Vec<Command>) -> Cell {
     let plan = VersionedPlan {
         version: PlanVersion(1),

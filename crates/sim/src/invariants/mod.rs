@@ -1,42 +1,44 @@
-//! What holds between the nodes of a cluster, and between it and its clients: one file each.
-//! Promise: a rule is judged on recorded facts alone (who led, what was applied, what was acknowledged, what was read),
-//! so that whoever records them can use it; it names itself and says what was seen.
-//! Not here: recording the facts (`judge`), the rules inside one cell (`domain::cell::invariants`).
+//! Invariants between the nodes of a cluster, and between the cluster and its clients.
 //!
-//! | file | rule |
+//! Each module checks one invariant using only recorded observations (leaders, applied entries,
+//! acknowledgments and reads), so it also works outside the simulation. A failed check returns the
+//! invariant's name and a description. `checker` records the observations, and
+//! `domain::cell::invariants` defines the invariants within a single cell.
+//!
+//! | Module | Invariant |
 //! | --- | --- |
-//! | `election_safety` | one leader in a term |
-//! | `log_matching` | the same chain at the same index, on every node |
-//! | `leader_completeness` | a leader's log reaches as far as what was applied in earlier terms |
-//! | `committed_immutable` | what one node has applied at an index, every node applies there, for ever |
-//! | `committed_on_quorum` | what a leader calls committed is synced on the disks of most voters |
-//! | `no_gap` | entries are applied one after the other |
-//! | `node_keeps` | a node that comes back has what it had |
-//! | `gives_up` | a node gives up only for its disk |
-//! | `replica_goes_on` | a replica applies all that is committed |
-//! | `same_states` | every state is what the entries make |
-//! | `cell_time` | no wall clock moves cell time |
-//! | `files_bounded` | files are bounded |
-//! | `archives_hold` | what leaves the state is in most archives |
-//! | `acknowledged_present` | an acknowledged message is never absent |
-//! | `answered_once` | a request id is answered once |
-//! | `same_transcripts` | transcripts are the same for everybody |
-//! | `refusal_final` | a refusal is final |
-//! | `reads_advance` | reads never run back |
-//! | `said_once` | what was said once stands once |
-//! | `stayed_served` | who stays is served |
-//! | `stored_stands` | what a site has stored gets through |
-//! | `customer_known` | a conversation keeps what is known of its customer |
-//! | `stream_whole` | a stream has neither gap nor repeat |
-//! | `floor_as_stored` | the floor is shown as it is stored |
-//! | `late_acts_fenced` | late acts of an earlier owner are fenced |
-//! | `one_home` | nobody is in two cells |
-//! | `claims_told` | a claim is kept until the other cell has settled it |
-//! | `guests_covered` | units of another cell's agent are taken in that cell |
-//! | `ids_unique` | a node id goes with its disk |
-//! | `term_of_proposal` | a proposal enters the log in its own term |
-//! | `nothing_breaks` | nothing breaks |
-//! | `leavers_known` | who has left is known to be gone |
+//! | `election_safety` | There is at most one leader per term. |
+//! | `log_matching` | All nodes have the same chain hash at each index. |
+//! | `leader_completeness` | A leader has every entry applied in earlier terms. |
+//! | `committed_immutable` | All nodes apply the same entry at each index. |
+//! | `committed_on_quorum` | Committed entries are synced on a majority of voters. |
+//! | `no_gap` | Entries are applied in order, without gaps. |
+//! | `restart_durability` | Applied entries survive a restart. |
+//! | `fatal_errors` | Only disk failures are fatal to a node. |
+//! | `no_halts` | Replicas never halt. |
+//! | `deterministic_state` | Replica state matches a replay of the log. |
+//! | `cell_time` | Cell time is independent of wall clocks. |
+//! | `files_bounded` | Disk usage is bounded. |
+//! | `archive_quorum` | Evicted conversations are archived on a quorum. |
+//! | `acknowledged_present` | Acknowledged messages are never lost. |
+//! | `idempotent_requests` | A retried request gets the original response. |
+//! | `same_transcripts` | All clients see the same transcript. |
+//! | `refusal_final` | A refused message never appears. |
+//! | `monotonic_reads` | A later read never returns less than an earlier one. |
+//! | `no_duplicates` | Retries do not duplicate messages. |
+//! | `waiting_served` | Customers who keep waiting are served. |
+//! | `spool_delivered` | Spooled messages are delivered. |
+//! | `customer_attributes` | Customer attributes are preserved. |
+//! | `stream_contiguous` | Streams have no gaps or duplicates. |
+//! | `stats_match_state` | Reported statistics match the cell state. |
+//! | `stale_actions_fenced` | Actions of a previous owner are fenced. |
+//! | `single_cell` | Each customer and agent is in one cell. |
+//! | `remote_requests_kept` | Remote agent requests are kept until released. |
+//! | `remote_capacity_reserved` | Remote agent capacity is reserved in the agent's cell. |
+//! | `node_ids_unique` | Node IDs are not reused after disk loss. |
+//! | `proposal_term` | Proposals are appended only in their own term. |
+//! | `no_panics` | Nothing panics and no command fails in the state machine. |
+//! | `disconnects_detected` | Customer disconnects are detected. |
 
 pub mod acknowledged_present;
 pub mod answered_once;
@@ -74,8 +76,8 @@ pub mod stored_stands;
 pub mod stream_whole;
 pub mod term_of_proposal;
 
-/// The name of a rule, and what was seen that breaks it.
+/// A failed check: the name of the invariant and a description of what was observed.
 pub type Breach = (&'static str, String);
 
-/// Whether a rule holds.
+/// The result of checking an invariant.
 pub type Found = Result<(), Breach>;

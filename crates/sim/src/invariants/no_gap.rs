@@ -1,18 +1,18 @@
-//! Entries are applied one after the other: whoever follows all nodes sees each of them.
+//! Invariant: entries are applied in order, so an observer of all nodes sees every index.
 
 use super::Found;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "the log has no gap";
 
-/// The next entry is applied, where `next` is the one that is due.
+/// Checks an applied entry at `index` when `next` is the first index not yet seen.
 ///
 /// # Errors
-/// When it is a later one.
+/// Fails if `index` is greater than `next`.
 pub fn check(next: u64, index: u64) -> Found {
     match index <= next {
         true => Ok(()),
-        false => Err((RULE, format!("no node showed entry {next}"))),
+        false => Err((RULE, format!("no node reported entry {next}"))),
     }
 }
 
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_found() {
+    fn detects_gap() {
         assert_eq!(check(3, 3), Ok(()));
         assert_eq!(check(3, 2), Ok(()), "seen before");
         let (rule, _) = check(3, 4).unwrap_err();

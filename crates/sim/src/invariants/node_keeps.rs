@@ -1,34 +1,37 @@
-//! A node that comes back has what it had, unless its disk has lost what was not synced.
+//! Invariant: a restarted node still has the entries that it applied, unless a power cut discarded
+//! unsynced writes.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a node keeps what it had";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "applied entries survive a restart";
 
-/// What each node had written and applied of each group when it was last seen.
+/// The highest index that each node has both written and applied, per group.
 #[derive(Debug, Default)]
 pub struct Kept {
     had: BTreeMap<(usize, u32), u64>,
 }
 
 impl Kept {
-    /// A node has a log up to `last_log`, and has written and applied what is up to `applied`.
+    /// Checks a node whose log ends at `last_log` and that has written and applied entries up to
+    /// `applied`.
     ///
     /// # Errors
-    /// When its log ends before what it had applied in an earlier life.
+    /// Fails if the log ends before an entry that the node applied earlier.
     pub fn holds(&mut self, node: usize, group: u32, (applied, last_log): (u64, u64)) -> Found {
         let had = self.had.entry((node, group)).or_default();
         if last_log < *had {
-            let seen = format!("its log ends at {last_log}, and it had applied entry {had}");
+            let seen = format!("the log ends at {last_log}, but the node had already applied entry {had}");
             return Err((RULE, seen));
         }
         *had = (*had).max(applied);
         Ok(())
     }
 
-    /// The disk of a node has lost what was not synced: what others committed may be among it.
+    /// Resets the expectations for `node` after it lost unsynced writes, which may include entries
+    /// that other nodes committed.
     pub fn lost_power(&mut self, node: usize) {
         self.had.retain(|(of, _), _| *of != node);
     }
@@ -39,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_comes_back_with_less_is_found_unless_it_lost_its_power() {
+    fn detects_lost_entries_except_after_power_cut() {
         let mut kept = Kept::default();
         assert_eq!(kept.holds(0, 1, (7, 9)), Ok(()));
         assert_eq!(kept.holds(0, 2, (0, 3)), Ok(()), "another group");

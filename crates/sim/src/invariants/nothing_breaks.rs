@@ -1,31 +1,31 @@
-//! Nothing breaks: no code of a run panics, and no command breaks the machine that it is applied to.
+//! Invariant: no code panics, and no command fails inside the state machine.
 //!
-//! Both are survived: a task that panics begins anew, and a conversation whose command broke is set aside. Clients may notice
-//! neither, and each is a defect all the same.
+//! The server survives both: it restarts a task that panics and quarantines a conversation whose
+//! command fails. Clients may not notice, but either event is a bug.
 
 use domain::cell::event::{Alarm, Event};
 
 use super::{Breach, Found};
 
-/// The rule's name.
-pub const RULE: &str = "nothing breaks";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "no panics or failed commands";
 
-/// Somebody has panicked, and said this.
+/// Builds the failure for a panic with the given message.
 #[must_use]
 pub fn panicked(said: &str) -> Breach {
-    (RULE, format!("it panicked: {said}"))
+    (RULE, format!("panic: {said}"))
 }
 
-/// What an entry did.
+/// Checks the events emitted by one entry.
 ///
 /// # Errors
-/// When its command broke the machine.
+/// Fails if they show that the command failed inside the state machine.
 pub fn check(events: &[Event]) -> Found {
     let broke = events.iter().find_map(|event| match event {
         Event::Quarantined { conversation, .. } => Some(format!(
-            "its command broke, and conversation {conversation} is set aside"
+            "the command failed in the state machine and conversation {conversation} was quarantined"
         )),
-        Event::Alarm(Alarm::Defect { .. }) => Some("its command broke".to_owned()),
+        Event::Alarm(Alarm::Defect { .. }) => Some("the command failed in the state machine".to_owned()),
         _ => None,
     });
     broke.map_or(Ok(()), |seen| Err((RULE, seen)))
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_broke_the_machine_is_found_whether_it_was_about_a_conversation_or_not() {
+    fn detects_failed_command_with_or_without_conversation() {
         let index = LogIndex(7);
         let conversation = ConversationId {
             cell: CellId(1),

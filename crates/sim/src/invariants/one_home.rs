@@ -1,4 +1,5 @@
-//! Nobody is in two cells: a customer has one open conversation on an account, and an agent one login.
+//! Invariant: across all cells, a customer has at most one open conversation per channel account
+//! and an agent has at most one session.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +8,14 @@ use domain::cell::state::State;
 
 use super::Breach;
 
-/// The rule's name.
-pub const RULE: &str = "nobody is in two cells";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "each customer and agent is in one cell";
 
-/// The states of all cells, none older than what another one has answered to since.
+/// Checks the states of all cells. The states must be causally consistent: none may lack an entry
+/// that another has reacted to.
 ///
 /// # Errors
-/// Names the later conversation of a customer, or the agent, who is in two of them.
+/// Fails with the customer's second conversation, or with the agent that is in two cells.
 pub fn check<'s>(cells: impl Iterator<Item = &'s State>) -> Result<(), (About, Breach)> {
     let (mut customers, mut agents) = (BTreeMap::new(), BTreeMap::new());
     for state in cells {
@@ -22,7 +24,7 @@ pub fn check<'s>(cells: impl Iterator<Item = &'s State>) -> Result<(), (About, B
         for found in open {
             let earlier = customers.insert((&found.account, &found.customer), found.id);
             if let Some(earlier) = earlier.filter(|earlier| earlier.cell != cell) {
-                let seen = format!("one customer has {earlier} and {} open", found.id);
+                let seen = format!("one customer has two open conversations: {earlier} and {}", found.id);
                 return Err((found.id.into(), (RULE, seen)));
             }
         }
@@ -44,7 +46,7 @@ mod tests {
     use super::super::made::{cell, log_in, open};
     use super::*;
 
-    /// Who is found to be in two cells.
+    /// Returns the conversation or agent that is reported as being in both cells, if any.
     fn judged(one: Vec<Command>, other: Vec<Command>) -> Option<String> {
         let cells = [cell(1, one), cell(2, other)];
         let found = check(cells.iter().map(Cell::state)).err()?;
@@ -53,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_or_an_agent_in_two_cells_is_found() {
+    fn detects_customer_or_agent_in_two_cells() {
         let apart = (vec![open("ann"), log_in("grace-miller")], vec![open("joe")]);
         assert_eq!(judged(apart.0, apart.1), None);
         let second = judged(vec![open("ann")], vec![open("ann")]).unwrap();

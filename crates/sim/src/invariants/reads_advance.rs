@@ -1,22 +1,23 @@
-//! Reads never run back: one that is asked for after another has come back shows as much.
+//! Invariant: a read that starts after another read has returned sees at least as much of the
+//! transcript.
 
 use super::Found;
 use super::facts::Facts;
 
-/// The rule's name.
-pub const RULE: &str = "reads never run back";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "reads are monotonic";
 
-/// A read that was asked for then ends at this place.
+/// Checks a read that started at `called_us` and ended at sequence number `last`.
 ///
 /// # Errors
-/// When one that had come back before ended later.
+/// Fails if a read that had already returned saw a higher sequence number.
 pub fn check(facts: &Facts, called_us: u64, last: u64) -> Found {
     let earlier = facts.reads.iter().filter(|(_, at)| *at <= called_us);
     let most = earlier.map(|(last, _)| *last).max().unwrap_or(0);
     match last < most {
         false => Ok(()),
         true => {
-            let seen = format!("a read ends at {last}, and one before it ended at {most}");
+            let seen = format!("a read ends at sequence {last}, but an earlier read reached {most}");
             Err((RULE, seen))
         }
     }
@@ -27,10 +28,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_that_runs_back_is_found() {
+    fn detects_non_monotonic_read() {
         let mut facts = Facts::default();
         facts.reads.push((5, 2));
-        assert_eq!(check(&facts, 1, 4), Ok(()), "side by side");
+        assert_eq!(check(&facts, 1, 4), Ok(()), "the reads are concurrent");
         assert_eq!(check(&facts, 4, 5), Ok(()));
         let (rule, _) = check(&facts, 4, 4).unwrap_err();
         assert_eq!(rule, RULE);

@@ -1,34 +1,34 @@
-//! A refusal is final: what was refused for good never stands anywhere.
+//! Invariant: a message that was definitively refused never appears in the transcript.
 
 use super::Found;
 use super::facts::Facts;
 
-/// The rule's name.
+/// The name of this invariant in violation reports.
 pub const RULE: &str = "a refusal is final";
 
-/// A message stands at a place, by anybody's word.
+/// Checks an observation of message `id` at `sequence`.
 ///
 /// # Errors
-/// When it was refused for good.
+/// Fails if the message was refused earlier.
 pub fn check_placed(facts: &Facts, place: u64, id: &str) -> Found {
     match facts.refused.contains(id) {
         false => Ok(()),
         true => {
-            let seen = format!("message {id} stands at {place} and was refused for good");
+            let seen = format!("message {id} appears at sequence {place}, but it was refused");
             Err((RULE, seen))
         }
     }
 }
 
-/// A message is refused for good.
+/// Checks a definitive refusal of message `id`.
 ///
 /// # Errors
-/// When it stands somewhere.
+/// Fails if the message was already observed in the transcript.
 pub fn check_refused(facts: &Facts, id: &str, why: &str) -> Found {
     match facts.by_id.get(id) {
         None => Ok(()),
         Some(place) => {
-            let seen = format!("message {id} was refused ({why}) and stands at {place}");
+            let seen = format!("message {id} was refused ({why}), but it appears at sequence {place}");
             Err((RULE, seen))
         }
     }
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_message_that_appears_is_found_in_either_order() {
+    fn detects_refused_message_in_either_order() {
         let mut facts = Facts::default();
         facts.refused.insert("a".to_owned());
         assert_eq!(check_placed(&facts, 2, "b"), Ok(()));

@@ -1,14 +1,14 @@
-//! A replica goes on: whatever is in its log, it applies all that is committed.
+//! Invariant: a replica applies every committed entry and never halts, whatever its log contains.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a replica goes on";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "replicas never halt";
 
-/// Where a replica has halted, and why, if it has.
+/// Checks a replica's halt status, given as the entry index and the reason.
 ///
 /// # Errors
-/// When it has.
+/// Fails if the replica has halted.
 pub fn check(halted: Option<(u64, &str)>) -> Found {
     match halted {
         None => Ok(()),
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_has_halted_is_found_with_the_entry_at_which_it_stopped() {
+    fn detects_halted_replica_and_reports_entry() {
         assert_eq!(check(None), Ok(()));
         let seen = "entry 7: it cannot be applied".to_owned();
         assert_eq!(check(Some((7, "it cannot be applied"))), Err((RULE, seen)));

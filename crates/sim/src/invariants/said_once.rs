@@ -1,21 +1,22 @@
-//! What was said once stands once: whoever calls again for the same message keeps its request id.
+//! Invariant: a message that is sent once is stored once. This requires retries to reuse the
+//! request ID.
 
 use std::collections::BTreeSet;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "what was said once stands once";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "retries do not duplicate messages";
 
-/// The texts of a transcript, of which each was said once.
+/// Checks the message texts of a transcript. The workload never sends the same text twice.
 ///
 /// # Errors
-/// When one stands twice.
+/// Fails if a text appears twice.
 pub fn check<'t>(texts: impl IntoIterator<Item = &'t str>) -> Found {
     let mut known = BTreeSet::new();
     for text in texts {
         if !known.insert(text) {
-            let seen = format!("it stands twice under two request ids: {text}");
+            let seen = format!("a message was stored twice under different request IDs: {text}");
             return Err((RULE, seen));
         }
     }
@@ -27,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_that_stands_twice_is_found() {
+    fn detects_duplicate_text() {
         assert_eq!(check(["ann at 1", "ann at 2"]), Ok(()));
         let (rule, _) = check(["ann at 1", "bob at 1", "ann at 1"]).unwrap_err();
         assert_eq!(rule, RULE);

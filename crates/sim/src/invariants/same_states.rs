@@ -1,22 +1,22 @@
-//! Every state is what the entries make: its machine chain, and all of it.
+//! Invariant: every replica's state hash and full state match an independent replay of the log.
 
 use std::collections::BTreeMap;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "every state is what the entries make";
-/// Machine chains that are remembered to compare states with.
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "replica state matches log replay";
+/// Maximum number of state hashes retained for comparison.
 const STATES_MAX: usize = 20_000;
 
-/// The machine chain that the entries make, by index.
+/// The expected state hash at each log index, computed by replaying the log.
 #[derive(Debug, Default)]
 pub struct States {
     chains: BTreeMap<u64, [u8; 16]>,
 }
 
 impl States {
-    /// The entries up to an index make this chain.
+    /// Records the expected state hash after the entry at `index`.
     pub fn made(&mut self, index: u64, chain: [u8; 16]) {
         self.chains.insert(index, chain);
         if self.chains.len() > STATES_MAX {
@@ -24,30 +24,30 @@ impl States {
         }
     }
 
-    /// A node's state holds for an index and has this chain. One that is not remembered is not compared.
+    /// Checks a replica's state hash at `index`. Indexes that are not retained are skipped.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if the hash differs from the expected one.
     pub fn shown(&self, index: u64, chain: [u8; 16]) -> Found {
         match self.chains.get(&index) {
             Some(ours) if *ours != chain => Err((
                 RULE,
-                format!("its machine chain at entry {index} is another"),
+                format!("the state hash at entry {index} differs from the replayed one"),
             )),
             _ => Ok(()),
         }
     }
 }
 
-/// A node's whole state at an index, beside the one that the entries make.
+/// Compares a replica's full state at `index` with the replayed state.
 ///
 /// # Errors
-/// When they differ.
+/// Fails if they differ.
 pub fn check_whole<S: PartialEq>(index: u64, made: &S, shown: &S) -> Found {
     match made == shown {
         true => Ok(()),
         false => {
-            let seen = format!("its state at entry {index} is another, under the same chain");
+            let seen = format!("the state at entry {index} differs from the replayed one, although the state hash matches");
             Err((RULE, seen))
         }
     }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chain_that_the_entries_do_not_make_is_found() {
+    fn detects_wrong_state_hash() {
         let mut states = States::default();
         states.made(3, [1; 16]);
         assert_eq!(states.shown(3, [1; 16]), Ok(()));
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_state_that_differs_is_found() {
+    fn detects_wrong_full_state() {
         assert_eq!(check_whole(3, &"a", &"a"), Ok(()));
         let (rule, _) = check_whole(3, &"a", &"b").unwrap_err();
         assert_eq!(rule, RULE);

@@ -1,20 +1,20 @@
-//! Transcripts are the same for everybody: one message at a place.
+//! Invariant: all clients see the same message at each sequence number.
 
 use super::Found;
 use super::facts::Facts;
 
-/// The rule's name.
-pub const RULE: &str = "transcripts are the same for everybody";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "all clients see the same transcript";
 
-/// A message stands at a place, by anybody's word.
+/// Checks an observation of message `id` at `sequence`.
 ///
 /// # Errors
-/// When another one stood there.
+/// Fails if a different message was observed at that sequence number.
 pub fn check(facts: &Facts, place: u64, id: &str) -> Found {
     match facts.by_place.get(&place) {
         Some(other) if other != id => Err((
             RULE,
-            format!("message {id} stands at {place}, where {other} stood"),
+            format!("message {id} appears at sequence {place}, where message {other} was seen earlier"),
         )),
         _ => Ok(()),
     }
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_messages_at_a_place_are_found() {
+    fn detects_two_messages_with_same_sequence_number() {
         let mut facts = Facts::default();
         facts.place(2, "a");
         assert_eq!(check(&facts, 2, "a"), Ok(()));

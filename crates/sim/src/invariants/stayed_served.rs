@@ -1,36 +1,38 @@
-//! Who stays is served: a customer who is seen in a line and does not leave gets an agent, and is never given up for gone.
+//! Invariant: a queued customer who stays connected gets an agent and is never marked as abandoned.
 
 use client::api::ConversationState;
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "who stays is served";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "waiting customers are served";
 
-/// What a customer who stays was told.
+/// Tracks the conversation states that a connected, waiting customer observes.
 #[derive(Debug, Default)]
 pub struct Stay {
     waited: bool,
 }
 
 impl Stay {
-    /// Somebody who is there is told how the conversation is; whether there is no more to wait for.
+    /// Records a state that the customer observed. Returns true if the wait is over.
     pub fn is_over(&mut self, state: ConversationState) -> bool {
         use ConversationState::{Bot, Offered, Queued, Unspecified};
         self.waited |= matches!(state, Bot | Queued | Offered);
         !matches!(state, Unspecified | Bot | Queued | Offered)
     }
 
-    /// It is over, after the customer has asked for the end so many times.
+    /// Checks the `state` that ended the wait. `close_requests` is the number of times the customer
+    /// requested a close.
     ///
     /// # Errors
-    /// When the customer is said to have left.
+    /// Fails if the conversation was abandoned although the customer was waiting and never closed
+    /// it.
     pub fn check(&self, ends_asked: usize, state: ConversationState) -> Found {
         let given_up = state == ConversationState::Abandoned;
         if !given_up || !self.waited || ends_asked > 0 {
             return Ok(());
         }
-        let seen = "it is abandoned, and its customer was there all the time".to_owned();
+        let seen = "the conversation was marked as abandoned, but its customer stayed connected".to_owned();
         Err((RULE, seen))
     }
 }
@@ -40,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_until_an_agent_accepts_was_served() {
+    fn accepts_wait_that_ends_with_an_agent() {
         let mut stay = Stay::default();
         assert!(!stay.is_over(ConversationState::Unspecified));
         assert!(!stay.is_over(ConversationState::Queued));
@@ -50,11 +52,11 @@ mod tests {
     }
 
     #[test]
-    fn who_is_given_up_while_waiting_is_found() {
+    fn detects_abandonment_of_connected_customer() {
         let mut stay = Stay::default();
         assert!(stay.is_over(ConversationState::Abandoned));
         let before = stay.check(0, ConversationState::Abandoned);
-        assert_eq!(before, Ok(()), "it was over before the customer was there");
+        assert_eq!(before, Ok(()), "the conversation ended before the customer connected");
         assert!(!stay.is_over(ConversationState::Queued));
         assert!(stay.is_over(ConversationState::Abandoned));
         let left = stay.check(1, ConversationState::Abandoned);

@@ -1,14 +1,15 @@
-//! What a site that was cut off has stored for its customers stands in a conversation in the end, whether they ask again or not.
+//! Invariant: a message spooled at an isolated site eventually reaches a conversation, whether or
+//! not the customer retries.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "what a site has stored gets through";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "spooled messages are delivered";
 
-/// Customers were told that these messages are stored, by id; `stands` knows those that stand in a conversation.
+/// Checks that `is_delivered` is true for every message ID that customers saw reported as spooled.
 ///
 /// # Errors
-/// Names one that does not.
+/// Fails with the first message that was not delivered.
 pub fn check<'i>(
     told: impl IntoIterator<Item = &'i String>,
     stands: impl Fn(&str) -> bool,
@@ -16,7 +17,7 @@ pub fn check<'i>(
     match told.into_iter().find(|id| !stands(id)) {
         None => Ok(()),
         Some(lost) => {
-            let seen = format!("message {lost} was stored at a site, and stands nowhere");
+            let seen = format!("message {lost} was spooled at a site but never reached a conversation");
             Err((RULE, seen))
         }
     }
@@ -27,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_that_was_stored_and_never_got_through_is_found() {
+    fn detects_undelivered_spooled_message() {
         let told = ["a".to_owned(), "b".to_owned()];
         assert_eq!(check(&told, |_| true), Ok(()));
         let (rule, seen) = check(&told, |id| id == "a").unwrap_err();

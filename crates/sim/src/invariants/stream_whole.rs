@@ -1,14 +1,14 @@
-//! A stream has neither gap nor repeat.
+//! Invariant: a conversation stream delivers every item exactly once, in order.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a stream has neither gap nor repeat";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "streams have no gaps or duplicates";
 
-/// A reader who had seen everything up to `cursor` gets this item.
+/// Checks the `sequence` of an item delivered to a reader that has seen everything up to `cursor`.
 ///
 /// # Errors
-/// When it is not the next one.
+/// Fails if it is not the next item.
 pub fn check(reader: &str, cursor: u64, sequence: u64) -> Found {
     match sequence == cursor + 1 {
         true => Ok(()),
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_and_a_repeat_are_found() {
+    fn detects_gap_and_duplicate() {
         assert_eq!(check("c", 3, 4), Ok(()));
         assert_eq!(check("c", 3, 5).unwrap_err().0, RULE);
         assert_eq!(check("c", 3, 3).unwrap_err().0, RULE);

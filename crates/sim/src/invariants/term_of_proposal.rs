@@ -1,20 +1,21 @@
-//! A proposal enters the log in the term for which it was made, or never: whoever made it for an earlier one has not seen
-//! what came since.
+//! Invariant: a proposal is appended in the term for which it was made, or not at all. A proposal
+//! from an earlier term may be based on stale state.
 
 use super::Found;
 
-/// The rule's name.
-pub const RULE: &str = "a proposal enters the log in its own term";
+/// The name of this invariant in violation reports.
+pub const RULE: &str = "proposals are appended only in their own term";
 
-/// A leader in `term` was given a proposal that was made for `asked`, and its log took it at an index or not.
+/// Checks a proposal made for `proposed_term` and submitted to a leader in `term`. `appended` is
+/// its log index, if it was accepted.
 ///
 /// # Errors
-/// When it took one of an earlier term.
+/// Fails if a proposal from an earlier term was appended.
 pub fn check(asked: u64, term: u64, taken: Option<u64>) -> Found {
     match taken {
         Some(index) if asked < term => {
             let seen =
-                format!("entry {index} was proposed for term {asked}, and it is term {term}");
+                format!("entry {index} was proposed for term {asked} but appended in term {term}");
             Err((RULE, seen))
         }
         _ => Ok(()),
@@ -26,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_proposed_for_an_earlier_term_and_stands_in_the_log_is_found() {
+    fn detects_appended_proposal_from_earlier_term() {
         assert_eq!(check(5, 5, Some(9)), Ok(()));
         assert_eq!(check(5, 7, None), Ok(()));
         assert_eq!(check(5, 7, Some(9)).unwrap_err().0, RULE);

@@ -1,11 +1,12 @@
-//! One conversation as an object that does one thing at a time, and every conversation of a history judged so.
-//! Promise: what is kept of a history loses no order that it can have, and finds none that it cannot have, by what the
-//! answers say; a conversation that was not decided is named.
-//! Not here: the search (`linear`), what is judged as it comes (`promises`).
+//! Checks each conversation in a history for linearizability against a sequential model.
 //!
-//! Places make the search short: a message that anybody was told of stands at one place, so the order of messages is
-//! known before it begins. A message whose outcome is unknown is found by its place in what others read; one that
-//! nobody ever saw may be left out, because an order without it is an order still.
+//! Converting calls to model operations neither rules out a valid order nor admits an invalid one,
+//! given the responses. Conversations that cannot be decided are reported by ID. The search is in
+//! `linear`, and the checks made during the run are in `guarantees`.
+//!
+//! Sequence numbers keep the search short. Every observed message has exactly one, so the order of
+//! messages is known in advance. A send with an unknown outcome gets its sequence number from other
+//! clients' reads. If no client saw it, it is omitted, which cannot invalidate an order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,44 +18,45 @@ use super::lists::{Lists, Shown};
 use super::{Violation, floor};
 use crate::invariants::{answered_once, refusal_final, same_transcripts};
 
-/// States of one conversation that are looked at. With 64 calls one has about 100 bytes, twice: 40 MB, some seconds.
+/// Maximum number of search states per conversation. With 64 calls, a state takes about 100 bytes
+/// and is stored twice, so this allows 40 MB and a few seconds.
 const STATES_MAX: usize = 200_000;
-/// Calls that a violation shows.
+/// Maximum number of calls listed in a violation report.
 const SHOWN_MAX: usize = 12;
-/// The reason of a refusal that says that a conversation has ended.
+/// Error reason returned for a conversation that has ended.
 const CLOSED: &str = "CONVERSATION_CLOSED";
-/// The reason of a refusal that says that there is no such conversation.
+/// Error reason returned for a conversation that does not exist.
 const NOT_FOUND: &str = "CONVERSATION_NOT_FOUND";
-/// The reasons of refusals that say that a queue takes nobody new for now.
+/// Error reasons returned when a queue is temporarily not accepting conversations.
 const SHUT: [&str; 2] = ["QUEUE_PAUSED", "QUEUE_CLOSED"];
 
-/// What was judged, and what was found.
+/// The result of checking a history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// Conversations whose calls were ordered, or cannot be.
+    /// Number of conversations checked.
     pub conversations: usize,
-    /// Their calls.
+    /// Number of calls to those conversations.
     pub calls: usize,
-    /// Calls among them that came while another one to the same conversation had not come back.
+    /// Number of calls that started while another call to the same conversation was in flight.
     pub side_by_side: usize,
-    /// Conversations of which a call is missing.
+    /// IDs of conversations that could not be checked because a call is missing from the history.
     pub not_decided: Vec<String>,
-    /// Agents whose logins were ordered, or cannot be.
+    /// Number of agents whose sessions were checked.
     pub agents: usize,
-    /// What does not hold.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 
-/// Whether a history has every call that was made.
+/// Whether a history contains every call that was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// It has: a message that nobody sent is a violation.
+    /// All calls are present, so a message without a matching send is a violation.
     Whole,
-    /// Calls that were under way at its end are missing.
+    /// Calls that were in flight when the history ended are missing.
     Cut,
 }
 
-/// Judges each conversation of a history, and what staff saw of the floor.
+/// Checks every conversation, agent session and queue pause in a history.
 pub fn judge(calls: &[Call], extent: Extent) -> Judgement {
     let (agents, violations) = floor::judge(calls);
     let mut judgement = Judgement {
@@ -85,7 +87,7 @@ pub fn judge(calls: &[Call], extent: Extent) -> Judgement {
         match (places.nobody_sent(id, &calls), extent) {
             (None, _) => judge_one(id, calls, &lists, &mut judgement),
             (Some(violation), Extent::Whole) => judgement.violations.push(violation),
-            // Who sent it was under way: when it was called is not known.
+            // The send was still in flight when the history ended, so its start time is unknown.
             (Some(_), Extent::Cut) => judgement.not_decided.push(id.to_owned()),
         }
     }
@@ -116,9 +118,10 @@ fn judge_one<'h>(
     judgement.violations.extend(found);
 }
 
-/// What does not hold of an object whose calls cannot stand in one order.
+/// Returns a violation if the calls to `object` are not linearizable or the search exceeds its
+/// limit.
 ///
-/// `soften` says what a call is without its answer, as for [`cannot_be_ordered`].
+/// `weaken` strips the response from a call, as described for `minimize_violation`.
 pub(super) fn out_of_order<O: Object>(
     object: &O,
     subject: &str,
@@ -132,15 +135,15 @@ where
     let timed: Vec<Timed<O::Act>> = calls.iter().map(|(_, timed)| timed.clone()).collect();
     let seen = match order(object, &timed, STATES_MAX) {
         Verdict::Ordered => return None,
-        // Whoever gives up has proven nothing.
+        // An inconclusive search counts as a failure.
         Verdict::NotDecided => format!(
-            "whether its {} calls can stand in one order was not found out in {STATES_MAX} steps",
+            "the search over {} calls was inconclusive after {STATES_MAX} states",
             calls.len()
         ),
         Verdict::NoOrder => {
             let needed = cannot_be_ordered(object, &timed, STATES_MAX, soften);
             let seen = format!(
-                "{} of its {} calls cannot stand in one order",
+                "{} of {} calls cannot be linearized",
                 needed.len(),
                 calls.len()
             );
@@ -153,7 +156,7 @@ where
     Some(Violation::new("linearizability", subject, seen))
 }
 
-/// Calls that began before an earlier one had come back.
+/// Counts the calls that started before an earlier call returned.
 fn side_by_side(calls: &[(&Call, Timed<Act>)]) -> usize {
     let mut timed: Vec<&Timed<Act>> = calls.iter().map(|(_, timed)| timed).collect();
     timed.sort_by_key(|call| call.called);
@@ -166,7 +169,7 @@ fn side_by_side(calls: &[(&Call, Timed<Act>)]) -> usize {
     count
 }
 
-/// A call in a line, for whoever reads of a violation.
+/// Formats a call as one line of a violation report.
 pub(super) fn told(call: &Call) -> String {
     let at = |ns: u64| format!("{:.3}", ns as f64 / 1e9);
     let returned = call
@@ -183,7 +186,8 @@ pub(super) fn told(call: &Call) -> String {
     )
 }
 
-/// What a call was without its answer: a message may have its effect later, all else says nothing.
+/// Strips the response from a call. A send may then take effect at any later time, and any other
+/// call is dropped.
 fn soften(call: &Timed<Act>) -> Option<Timed<Act>> {
     matches!(call.act, Act::Store { .. }).then(|| Timed {
         returned: None,
@@ -191,59 +195,61 @@ fn soften(call: &Timed<Act>) -> Option<Timed<Act>> {
     })
 }
 
-/// What was done to a conversation, with the answer.
+/// An operation on a conversation, including its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Act {
-    /// A message was stored, the `rank`th of all counted from 0, at its place; by an agent who spoke in an epoch.
+    /// A message was stored at `sequence` as message number `rank`, counting from 0. `epoch` is set
+    /// if an agent sent it.
     Store {
         rank: usize,
         place: u64,
         epoch: Option<u64>,
     },
-    /// A transcript with so many messages and items, whether it says that it has ended, in an epoch.
+    /// A read returned `stored` messages and items up to `last`, optionally with the ended flag and
+    /// the owner epoch.
     Read {
         stored: usize,
         last: u64,
         ended: Option<bool>,
         epoch: Option<u64>,
     },
-    /// An agent has it from this epoch on.
+    /// An agent accepted the conversation, which started this owner epoch.
     Accept { epoch: u64 },
-    /// Its agent did something in an epoch, and gave it away or not.
+    /// The assigned agent acted in `epoch`. `transfers` is true if the action gave up ownership.
     Own { epoch: u64, gives_away: bool },
-    /// It was ended, by its agent in an epoch.
+    /// The conversation was ended. `epoch` is set if its agent ended it.
     End { epoch: Option<u64> },
-    /// Something was refused because it had ended.
+    /// A call was refused because the conversation had ended.
     Ended,
-    /// Something was refused because it did not exist.
+    /// A call was refused because the conversation did not exist.
     Missing,
-    /// A supervisor's list says this of it.
+    /// A supervisor's conversation list included or omitted the conversation.
     Shown(Shown),
 }
 
-/// How far a conversation is.
+/// The state of a conversation in the sequential model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Stands {
-    /// Messages.
+    /// Number of stored messages.
     stored: usize,
-    /// The last place that is known to be taken; the machine may take more at any time.
+    /// Highest sequence number known to be used. The server may add items at any time.
     last: u64,
-    /// The epoch that is known to have begun; the machine may begin more at any time.
+    /// Highest owner epoch known to have started. The server may start new epochs at any time.
     epoch: u64,
     end: End,
 }
 
-/// Whether it takes more.
+/// Whether the conversation has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum End {
     No,
-    /// It does not, and its last place was not seen yet.
+    /// It has ended, but its final sequence number has not been observed.
     Somewhere,
-    /// It does not, and this is its last place.
+    /// It has ended with this final sequence number.
     At(u64),
 }
 
-/// The object.
+/// The sequential model of a conversation.
 struct Conversation;
 
 impl Object for Conversation {
@@ -263,7 +269,8 @@ impl Object for Conversation {
         let open = state.end == End::No;
         let in_force = |epoch: u64| epoch >= state.epoch;
         match *act {
-            // The same id again has the first answer, whatever happened since.
+            // A retry with the same request ID gets the original response, whatever has happened
+            // since.
             Act::Store { rank, .. } if rank < state.stored => Some(state.clone()),
             Act::Store { rank, place, epoch } => {
                 let fits = open && rank == state.stored && place > state.last;
@@ -326,7 +333,8 @@ impl Object for Conversation {
     }
 }
 
-/// The end that a read shows, if it can be: the item that ends a conversation is its last one.
+/// Returns the end state implied by a read, or `None` if the read is impossible. The item that ends
+/// a conversation is always its last.
 fn end_as_read(state: &Stands, last: u64, ended: Option<bool>) -> Option<End> {
     match (state.end, ended) {
         (End::No, None | Some(false)) => (last >= state.last).then_some(End::No),
@@ -338,21 +346,22 @@ fn end_as_read(state: &Stands, last: u64, ended: Option<bool>) -> Option<End> {
     }
 }
 
-/// Where each message stands that anybody was told of.
+/// The conversation and sequence number of every message that a client observed.
 #[derive(Default)]
 struct Places<'h> {
     by_id: BTreeMap<&'h str, (&'h str, u64)>,
     by_place: BTreeMap<&'h str, BTreeMap<u64, &'h str>>,
-    /// Conversations that go on under another id: an end of them may be that of a later one.
+    /// Conversations that continue under a new ID. A close request for one of them may have ended
+    /// its continuation instead.
     go_on: BTreeSet<&'h str>,
 }
 
-/// The id of a message, as its client made it.
+/// Returns the client-generated message ID of a `send` or `open` call.
 fn message_of(call: &Call) -> Option<&str> {
     matches!(&*call.op, "send" | "open").then(|| call.args["id"].as_str())?
 }
 
-/// The messages that a read shows, with their places.
+/// Returns the (sequence number, ID) pairs of the messages in a read.
 fn shown(call: &Call) -> impl Iterator<Item = (u64, &str)> {
     let messages = match &call.value {
         Value::Array(messages) => Some(messages),
@@ -393,25 +402,26 @@ impl<'h> Places<'h> {
         let first = self.by_id.entry(id).or_insert((conversation, place));
         if *first != (conversation, place) {
             let (other, at) = *first;
-            let seen = format!("message {id} stands at {place}, and at {at} of {other}");
+            let seen = format!("message {id} appears at sequence {place} and also at sequence {at} of conversation {other}");
             return Err(Violation::new(answered_once::RULE, subject(), seen));
         }
         let there = self.by_place.entry(conversation).or_default();
         let first = there.entry(place).or_insert(id);
         if *first != id {
-            let seen = format!("message {id} stands at {place}, where {first} stood");
+            let seen = format!("message {id} appears at sequence {place}, where message {first} was seen earlier");
             return Err(Violation::new(same_transcripts::RULE, subject(), seen));
         }
         Ok(())
     }
 
-    /// How many messages stand before a place.
+    /// Returns the number of messages that precede `sequence`.
     fn rank(&self, conversation: &str, place: u64) -> usize {
         let there = self.by_place.get(conversation);
         there.map_or(0, |there| there.range(..place).count())
     }
 
-    /// What a call was to which conversation, as far as its answer says anything.
+    /// Converts a call to a model operation and its conversation ID. Returns `None` if the response
+    /// carries no information.
     fn act(&self, call: &'h Call) -> Result<Option<(&'h str, Timed<Act>)>, Violation> {
         let placed = message_of(call).and_then(|id| self.by_id.get(id));
         let timed = |conversation, act| {
@@ -431,11 +441,12 @@ impl<'h> Places<'h> {
         let reason = call.value["reason"].as_str();
         let has_ended = matches!(reason, Some(CLOSED | NOT_FOUND));
         let begins_later = has_ended || reason.is_some_and(|reason| SHUT.contains(&reason));
-        // A site that was cut off may have kept the message while its answer was lost: it begins the next one with it.
+        // An isolated site may have spooled the message although that response was lost. The
+        // message then opens the customer's next conversation.
         let is_next = |conversation: &str| begins_later && *conversation != *call.conversation;
         match (placed, call.outcome) {
             (Some((conversation, place)), Outcome::Refused) if !is_next(conversation) => {
-                let seen = format!("{} was refused and stands at {place}", call.args["id"]);
+                let seen = format!("message {} was refused, but it appears at sequence {place}", call.args["id"]);
                 let subject = format!("conversation {conversation}");
                 let mut violation = Violation::new(refusal_final::RULE, subject, seen);
                 violation.before.push(told(call));
@@ -454,7 +465,7 @@ impl<'h> Places<'h> {
         }
     }
 
-    /// What a call was that stored no message.
+    /// Converts a call that stored no message to a model operation.
     fn other(&self, call: &Call) -> Option<Act> {
         let epoch = call.args["epoch"].as_u64();
         match (&*call.op, call.outcome) {
@@ -492,7 +503,7 @@ impl<'h> Places<'h> {
         }
     }
 
-    /// A message that somebody read and nobody sent.
+    /// Returns a violation if a client read a message that no client sent.
     fn nobody_sent(&self, id: &str, calls: &[(&Call, Timed<Act>)]) -> Option<Violation> {
         let sent: BTreeSet<&str> = calls
             .iter()
@@ -502,9 +513,9 @@ impl<'h> Places<'h> {
         let (place, message) = there
             .iter()
             .find(|(_, message)| !sent.contains(**message))?;
-        let seen = format!("message {message} stands at {place}, and nobody sent it");
+        let seen = format!("message {message} appears at sequence {place}, but no client sent it");
         let mut violation = Violation::new(
-            "a message comes from its client",
+            "every message was sent by a client",
             format!("conversation {id}"),
             seen,
         );

@@ -1,11 +1,11 @@
-//! Whole histories, made up, as they stand in a file.
+//! Tests of the conversation checker, using handwritten histories in the JSON Lines format.
 
 use std::fmt::Write as _;
 
 use super::conversation::{Extent, Judgement, judge};
 use super::history::History;
 
-/// A history being written, one call a line; times are milliseconds.
+/// Builds a history with one call per line. Times are in milliseconds.
 #[derive(Default)]
 struct Told {
     lines: String,
@@ -31,26 +31,26 @@ impl Told {
         self
     }
 
-    /// What comes now is done to another conversation.
+    /// Directs subsequent calls to `conversation`.
     fn of(mut self, conversation: &'static str) -> Self {
         self.conversation = Some(conversation);
         self
     }
 
-    /// A message is stored at a place.
+    /// Adds a send that was acknowledged at `sequence`.
     fn send(self, id: &str, times: (u64, u64), place: u64) -> Self {
         let args = format!("{{\"id\":\"{id}\"}}");
         let end = format!("\"outcome\":\"ok\",\"value\":{{\"sequence\":{place}}}");
         self.call("send", &args, (times.0, Some(times.1)), &end)
     }
 
-    /// A message whose fate nobody knows.
+    /// Adds a send with an unknown outcome.
     fn lost(self, id: &str, from: u64) -> Self {
         let args = format!("{{\"id\":\"{id}\"}}");
         self.call("send", &args, (from, None), "\"outcome\":\"unknown\"")
     }
 
-    /// A transcript of these messages, with so many items.
+    /// Adds a read that returned `messages` and items up to `last`.
     fn read(self, times: (u64, u64), last: u64, messages: &[(u64, &str)]) -> Self {
         let messages = serde_json::to_string(messages).unwrap();
         let value = format!("{{\"last\":{last},\"messages\":{messages},\"ended\":false}}");
@@ -72,13 +72,14 @@ impl Told {
         self.call("accept", "{}", (times.0, Some(times.1)), &end)
     }
 
-    /// An agent's act in an epoch.
+    /// Adds a successful agent action in `epoch`.
     fn act(self, op: &str, times: (u64, u64), epoch: u64) -> Self {
         let args = format!("{{\"epoch\":{epoch}}}");
         self.call(op, &args, (times.0, Some(times.1)), "\"outcome\":\"ok\"")
     }
 
-    /// A supervisor's list of all that is open, with another conversation beside those that it is about.
+    /// Adds a complete list of open conversations, containing `conversations` and one unrelated
+    /// conversation.
     fn list(self, times: (u64, u64), conversations: &str) -> Self {
         let beside = r#""c-1":{"ended":false,"epoch":0}"#;
         let shown = format!("{{{beside}{conversations}}}");
@@ -88,7 +89,7 @@ impl Told {
     }
 
     fn judged(&self) -> Judgement {
-        let history = History::read(self.lines.as_bytes()).expect("these are calls");
+        let history = History::read(self.lines.as_bytes()).expect("the history should parse");
         judge(history.calls(), Extent::Whole)
     }
 
@@ -99,10 +100,10 @@ impl Told {
         assert_eq!(judged.conversations, 1);
     }
 
-    /// The rule that is broken.
+    /// Asserts that the history has a violation and returns the name of the invariant.
     fn breaks(&self) -> &'static str {
         let judged = self.judged();
-        let found = judged.violations.first().expect("it does not hold");
+        let found = judged.violations.first().expect("expected a violation");
         assert!(!found.before.is_empty(), "{found}");
         assert!(found.subject.contains("conversation c"), "{found}");
         found.rule
@@ -112,7 +113,7 @@ impl Told {
 const ORDER: &str = "linearizability";
 
 #[test]
-fn what_clients_may_see_holds() {
+fn accepts_linearizable_history() {
     Told::default()
         .send("a", (0, 10), 2)
         .read((11, 12), 2, &[(2, "a")])
@@ -124,7 +125,7 @@ fn what_clients_may_see_holds() {
 }
 
 #[test]
-fn a_lost_update_is_found() {
+fn detects_lost_update() {
     let told = Told::default()
         .send("a", (0, 10), 2)
         .send("b", (11, 20), 4)
@@ -135,12 +136,12 @@ fn a_lost_update_is_found() {
     assert_eq!(
         shown.len(),
         2,
-        "the message and the read that lacks it: {shown:?}"
+        "expected the send and the read that misses it: {shown:?}"
     );
 }
 
 #[test]
-fn a_stale_read_is_found() {
+fn detects_stale_read() {
     let stale = Told::default()
         .send("a", (0, 10), 2)
         .send("b", (11, 50), 4)
@@ -155,18 +156,18 @@ fn a_stale_read_is_found() {
 }
 
 #[test]
-fn a_message_that_is_stored_twice_after_an_unknown_outcome_is_found() {
+fn detects_duplicate_after_unknown_outcome() {
     let told = Told::default().send("x", (0, 1), 2).lost("a", 2).read(
         (11, 12),
         4,
         &[(2, "x"), (3, "a"), (4, "a")],
     );
     let judged = told.judged();
-    assert_eq!(judged.violations[0].rule, "a request id is answered once");
+    assert_eq!(judged.violations[0].rule, "requests are idempotent");
 }
 
 #[test]
-fn messages_of_another_order_than_their_acknowledgements_are_found() {
+fn detects_order_that_contradicts_acknowledgments() {
     let told = Told::default()
         .send("a", (0, 10), 7)
         .send("b", (11, 20), 4)
@@ -182,7 +183,7 @@ fn messages_of_another_order_than_their_acknowledgements_are_found() {
 }
 
 #[test]
-fn an_unknown_outcome_may_have_its_effect_late_or_never() {
+fn unknown_outcome_may_take_effect_late_or_never() {
     Told::default()
         .send("a", (0, 10), 2)
         .lost("b", 11)
@@ -199,7 +200,7 @@ fn an_unknown_outcome_may_have_its_effect_late_or_never() {
 }
 
 #[test]
-fn the_same_message_again_has_its_first_place_even_when_it_is_over() {
+fn retry_keeps_sequence_number_even_after_close() {
     let again = Told::default()
         .send("a", (0, 10), 2)
         .act("close", (11, 20), 3)
@@ -207,11 +208,11 @@ fn the_same_message_again_has_its_first_place_even_when_it_is_over() {
     again.holds();
     let another = Told::default().send("a", (0, 10), 2).send("a", (21, 30), 3);
     let judged = another.judged();
-    assert_eq!(judged.violations[0].rule, "a request id is answered once");
+    assert_eq!(judged.violations[0].rule, "requests are idempotent");
 }
 
 #[test]
-fn nothing_is_stored_once_it_has_ended() {
+fn detects_writes_after_conversation_ends() {
     let after_close = Told::default()
         .send("a", (0, 10), 2)
         .act("close", (11, 20), 3)
@@ -244,7 +245,7 @@ fn nothing_is_stored_once_it_has_ended() {
 }
 
 #[test]
-fn who_acts_in_an_epoch_that_is_over_is_found() {
+fn detects_action_in_stale_epoch() {
     let late = Told::default()
         .send("a", (0, 10), 2)
         .accept((11, 20), 2)
@@ -274,7 +275,7 @@ fn who_acts_in_an_epoch_that_is_over_is_found() {
 }
 
 #[test]
-fn what_is_refused_or_was_never_sent_is_never_seen() {
+fn detects_refused_or_unsent_message_in_read() {
     let refused = Told::default()
         .send("a", (0, 10), 2)
         .refused("send", r#"{"id":"b"}"#, (11, 20), "RATE_LIMITED")
@@ -283,7 +284,7 @@ fn what_is_refused_or_was_never_sent_is_never_seen() {
     let nobody = Told::default()
         .send("a", (0, 10), 2)
         .read((30, 31), 3, &[(2, "a"), (3, "b")]);
-    assert_eq!(nobody.breaks(), "a message comes from its client");
+    assert_eq!(nobody.breaks(), "every message was sent by a client");
     let history = History::read(nobody.lines.as_bytes()).unwrap();
     let cut = judge(history.calls(), Extent::Cut);
     assert_eq!(cut.violations, []);
@@ -291,7 +292,7 @@ fn what_is_refused_or_was_never_sent_is_never_seen() {
 }
 
 #[test]
-fn what_an_ended_conversation_refuses_may_begin_the_next_one_and_never_stands_in_itself() {
+fn message_refused_by_closed_conversation_may_only_open_the_next() {
     let refused = || {
         let args = r#"{"id":"b"}"#;
         let sent = Told::default().send("a", (0, 10), 2);
@@ -304,7 +305,7 @@ fn what_an_ended_conversation_refuses_may_begin_the_next_one_and_never_stands_in
 }
 
 #[test]
-fn whom_a_shut_queue_refused_may_begin_when_it_takes_customers_again() {
+fn message_refused_by_unavailable_queue_may_open_conversation_later() {
     let begun = |reason| {
         let told = Told::default()
             .of("")
@@ -317,7 +318,7 @@ fn whom_a_shut_queue_refused_may_begin_when_it_takes_customers_again() {
 }
 
 #[test]
-fn a_conversation_that_was_acknowledged_is_always_found() {
+fn acknowledged_conversation_is_always_found() {
     let gone = Told::default().send("a", (0, 10), 2).refused(
         "read",
         "null",
@@ -332,7 +333,7 @@ fn a_conversation_that_was_acknowledged_is_always_found() {
 }
 
 #[test]
-fn a_supervisors_list_shows_what_was_acknowledged() {
+fn supervisor_list_reflects_acknowledged_calls() {
     let shown = |ended: bool, epoch: u64| format!(",\"c\":{{\"ended\":{ended},\"epoch\":{epoch}}}");
     Told::default()
         .list((0, 1), "")
@@ -363,14 +364,14 @@ fn a_supervisors_list_shows_what_was_acknowledged() {
 }
 
 #[test]
-fn a_list_that_lacks_a_whole_cell_says_nothing_of_its_conversations() {
+fn list_missing_a_whole_cell_is_ignored_for_that_cell() {
     let told = Told::default().of("d-7").send("a", (0, 10), 2);
     let told = told.list((11, 12), "").send("b", (13, 20), 3);
     assert_eq!(told.judged().violations, []);
 }
 
 #[test]
-fn a_history_of_others_may_say_less() {
+fn accepts_external_history_with_fewer_fields() {
     Told::default()
         .send("a", (0, 10), 1)
         .read_as((11, 12), r#"[[1,"a"]]"#)
@@ -387,7 +388,7 @@ fn a_history_of_others_may_say_less() {
 }
 
 #[test]
-fn what_is_written_can_be_read_and_calls_side_by_side_are_counted() {
+fn history_round_trips_and_concurrent_calls_are_counted() {
     let told = Told::default()
         .send("a", (0, 10), 2)
         .send("b", (5, 20), 3)
@@ -401,6 +402,6 @@ fn what_is_written_can_be_read_and_calls_side_by_side_are_counted() {
         history.calls()
     );
     let judged = told.judged();
-    assert_eq!(judged.calls, 3, "nobody saw c: it is left out");
+    assert_eq!(judged.calls, 3, "message c was never observed, so it is omitted");
     assert_eq!(judged.side_by_side, 1);
 }

@@ -1,10 +1,12 @@
-//! What staff see of the floor, against what was acknowledged: who is logged in and takes work, which queues are paused.
-//! Promise: an agent is judged as an object that does one thing at a time; a list that contradicts the last pause or its
-//! end is found.
-//! Not here: the numbers of a floor (`invariants::floor_as_stored`), lists of conversations (`conversation`).
+//! Checks supervisors' agent and queue lists against acknowledged logins, status changes and queue
+//! pauses.
 //!
-//! A pause comes to one cell after the other, so a queue is no such object: while a pause is under way, or was given up, a
-//! list may show either.
+//! Each agent is checked for linearizability. Queues are not linearizable, because a pause reaches
+//! one cell at a time. A list may show either state while a pause is in flight or has an unknown
+//! outcome, but otherwise it must match the last pause or resume.
+//!
+//! Queue and agent statistics are checked in `invariants::stats_match_state`, and conversation
+//! lists in `conversation`.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +15,14 @@ use super::conversation::{out_of_order, told};
 use super::history::{Call, Outcome};
 use super::linear::{Object, Timed};
 
-/// A login ends by itself once nothing was heard of the agent for 12 hours, by clocks that may be a little fast.
+/// Inactivity after which a session may have expired, in nanoseconds. Sessions expire after 12
+/// hours, and this leaves a margin for fast clocks.
 const LEFT_ALONE_NS: u64 = 11 * 3_600 * 1_000_000_000;
-/// The rule that a list of queues breaks.
-const PAUSES: &str = "a list shows what was acknowledged";
+/// The name of the invariant on queue lists.
+const PAUSES: &str = "queue lists reflect acknowledged pauses";
 
-/// Judges all agents and queues of a history; how many agents there were.
+/// Checks all agents and queues in a history. Returns the number of agents and the violations
+/// found.
 pub fn judge(calls: &[Call]) -> (usize, Vec<Violation>) {
     let agents = agents(calls);
     let count = agents.len();
@@ -32,31 +36,32 @@ pub fn judge(calls: &[Call]) -> (usize, Vec<Violation>) {
     (count, orders.chain(pauses).collect())
 }
 
-/// What was done by an agent, or seen of one.
+/// An operation on an agent's session, or an observation of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Act {
-    /// Took a seat, in a session if that is known; a new one begins with this intent.
+    /// The agent logged in. `session` is set if known, and `ready` is the initial status of a new
+    /// session.
     LogIn { session: Option<u64>, ready: bool },
-    /// Left.
+    /// The agent logged out.
     LogOut { session: u64 },
-    /// Chose to take work, or not to.
+    /// The agent changed status to ready or not ready.
     Choose { session: u64, ready: bool },
-    /// Was left alone for so long that the login ended.
+    /// The session expired through inactivity.
     Lapse,
-    /// Was shown so in a list; in session 0 who is not logged in.
+    /// An agent list showed this state. Session 0 means logged out.
     Shown { session: u64, ready: bool },
 }
 
-/// How an agent stands.
+/// The state of an agent in the sequential model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Seat {
-    /// Not logged in.
+    /// The agent is logged out.
     Empty,
-    /// Logged in; the session, if anybody was told of it, and whether the agent takes work.
+    /// The agent is logged in. `session` is set once any client has observed it.
     Taken { session: Option<u64>, ready: bool },
 }
 
-/// The object.
+/// The sequential model of an agent's session.
 struct Agent;
 
 impl Object for Agent {
@@ -68,7 +73,7 @@ impl Object for Agent {
     }
 
     fn step(&self, state: &Seat, act: &Act) -> Option<Seat> {
-        // An act names no session while its desk has not heard of one.
+        // An action carries session 0 until the agent's client learns its session number.
         let in_force = |session: u64| match *state {
             Seat::Empty => None,
             Seat::Taken {
@@ -82,7 +87,7 @@ impl Object for Agent {
         let known = |session: u64| Some(session).filter(|session| *session > 0);
         match (*act, *state) {
             (Act::LogIn { session, ready }, Seat::Empty) => Some(Seat::Taken { session, ready }),
-            // Another device joins the session, and leaves the intent as it is.
+            // A second device joins the existing session without changing the agent's status.
             (Act::LogIn { session, .. }, Seat::Taken { .. }) => {
                 let (session, ready) = in_force(session.unwrap_or(0))?;
                 Some(Seat::Taken {
@@ -108,7 +113,8 @@ impl Object for Agent {
     }
 }
 
-/// What a call was without its answer: an act may have its effect later, a list says nothing.
+/// Strips the response from a call. An action may then take effect at any later time, and a list is
+/// dropped.
 fn soften(call: &Timed<Act>) -> Option<Timed<Act>> {
     (!matches!(call.act, Act::Shown { .. })).then(|| Timed {
         returned: None,
@@ -116,7 +122,7 @@ fn soften(call: &Timed<Act>) -> Option<Timed<Act>> {
     })
 }
 
-/// The calls of each agent, and the lists in which each was shown.
+/// Groups the history by agent: each agent's own calls and the lists that include the agent.
 fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, Timed<Act>)>> {
     let mut agents = BTreeMap::<&str, Vec<(&Call, Timed<Act>)>>::new();
     for call in calls.iter().filter(|call| call.outcome != Outcome::Refused) {
@@ -163,7 +169,7 @@ fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, Timed<Act>)>> {
     agents
 }
 
-/// What an agent did by a call that was not refused.
+/// Converts an agent's call that was not refused to a model operation.
 fn act(call: &Call) -> Option<Act> {
     let session = call.args["session"].as_u64().unwrap_or(0);
     let ready = call.args["ready"] == true;
@@ -178,12 +184,12 @@ fn act(call: &Call) -> Option<Act> {
     }
 }
 
-/// What was done to a queue and seen of it.
+/// The calls that changed or observed one queue's paused state.
 #[derive(Default)]
 struct Queue<'h> {
-    /// Pauses, and ends of them, that were not refused.
+    /// Pause (true) and resume (false) calls that were not refused.
     acts: Vec<(bool, &'h Call)>,
-    /// Lists, with whether they show it as paused.
+    /// Queue list calls, each with the paused state that it returned.
     lists: Vec<(bool, &'h Call)>,
 }
 
@@ -210,7 +216,8 @@ fn queues(calls: &[Call]) -> BTreeMap<&str, Queue<'_>> {
 }
 
 impl Queue<'_> {
-    /// A list that shows what an acknowledged act had ended before, if nothing else explains it.
+    /// Returns a violation if a list contradicts the last acknowledged pause or resume and no other
+    /// call explains it.
     fn forgotten(&self, name: &str) -> Option<Violation> {
         self.lists.iter().find_map(|(shown, list)| {
             let came_before = |call: &Call| call.return_ns.is_some_and(|at| at < list.call_ns);
@@ -219,7 +226,7 @@ impl Queue<'_> {
                 .map(|(_, call)| *call)
                 .filter(|call| came_before(call))
                 .max_by_key(|call| call.call_ns);
-            // At first no queue is paused.
+            // Queues start out unpaused.
             let since = match (last, shown) {
                 (None, false) => return None,
                 (None, true) => 0,
@@ -234,8 +241,8 @@ impl Queue<'_> {
                 return None;
             }
             let seen = match shown {
-                true => "it is shown as paused, and nobody has paused it since",
-                false => "it is not shown as paused, and nobody has let it go on since",
+                true => "the queue is listed as paused, but no pause call explains that",
+                false => "the queue is listed as not paused, but it was paused and never resumed",
             };
             let mut violation = Violation::new(PAUSES, format!("queue {name}"), seen);
             violation.before = last.into_iter().chain([*list]).map(told).collect();

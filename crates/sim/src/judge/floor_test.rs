@@ -1,4 +1,4 @@
-//! Histories of agents and supervisors, made up.
+//! Tests of the agent session and queue pause checks, using handwritten histories.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::history::{Call, History, Outcome};
 
 const ORDER: &str = "linearizability";
 
-/// A history of one agent and whoever looks at the floor; times are seconds.
+/// Builds a history of one agent and one supervisor. Times are in seconds.
 #[derive(Default)]
 struct Told(History);
 
@@ -17,7 +17,7 @@ impl Told {
         self
     }
 
-    /// A call whose fate nobody knows.
+    /// Adds a call with an unknown outcome.
     fn lost(mut self, op: &'static str, args: Value, from: u64) -> Self {
         let end = (Outcome::Unknown, Value::Null);
         self.0.add(call(op, args, (from, from), end));
@@ -38,7 +38,7 @@ impl Told {
         self.call("capacity", args, times, Value::Null)
     }
 
-    /// The agent is shown so in a list.
+    /// Adds an agent list that shows this session and status.
     fn shown(self, times: (u64, u64), session: u64, ready: bool) -> Self {
         let ana = json!({ "session": session, "ready": ready });
         let value = json!({ "agents": { "ana": ana }, "missing": [] });
@@ -49,7 +49,7 @@ impl Told {
         self.call(op, json!({ "queue": "desk" }), times, Value::Null)
     }
 
-    /// The queue is shown as paused or not.
+    /// Adds a queue list that shows this paused state.
     fn queue(self, times: (u64, u64), paused: bool) -> Self {
         let value = json!({ "paused": { "desk": paused }, "missing": [] });
         self.call("queues", Value::Null, times, value)
@@ -59,10 +59,11 @@ impl Told {
         assert_eq!(judge(self.0.calls(), Extent::Whole).violations, []);
     }
 
-    /// The rule that is broken, and how many calls are shown for it.
+    /// Asserts that the history has a violation. Returns the invariant's name and the number of
+    /// calls in the report.
     fn breaks(&self) -> (&'static str, usize) {
         let judged = judge(self.0.calls(), Extent::Whole);
-        let found = judged.violations.first().expect("it does not hold");
+        let found = judged.violations.first().expect("expected a violation");
         (found.rule, found.before.len())
     }
 }
@@ -88,13 +89,13 @@ fn call(
 }
 
 #[test]
-fn who_has_logged_in_is_shown_so_until_the_end_of_the_session() {
+fn agent_is_listed_as_logged_in_until_logout() {
     let told = Told::default()
         .shown((0, 1), 0, false)
         .log_in((2, 10), 7)
         .shown((3, 4), 0, false)
         .shown((11, 12), 7, true)
-        // Another window joins the session.
+        // A second browser window joins the session.
         .log_in((13, 14), 7)
         .log_out((15, 20), 7)
         .shown((16, 17), 7, true)
@@ -106,7 +107,7 @@ fn who_has_logged_in_is_shown_so_until_the_end_of_the_session() {
 }
 
 #[test]
-fn a_login_that_is_forgotten_is_found() {
+fn detects_lost_login() {
     let not_shown = Told::default().log_in((0, 1), 7).shown((2, 3), 0, true);
     assert_eq!(not_shown.breaks(), (ORDER, 2));
     let began_anew = Told::default().log_in((0, 1), 7).log_in((2, 3), 9);
@@ -116,7 +117,7 @@ fn a_login_that_is_forgotten_is_found() {
 }
 
 #[test]
-fn a_session_that_goes_on_after_its_end_is_found() {
+fn detects_session_that_outlives_logout() {
     let shown = Told::default()
         .log_in((0, 1), 7)
         .log_out((2, 3), 7)
@@ -132,7 +133,7 @@ fn a_session_that_goes_on_after_its_end_is_found() {
 }
 
 #[test]
-fn what_an_agent_has_chosen_is_shown_and_a_login_that_joins_leaves_it() {
+fn second_login_keeps_agent_status() {
     let away = || {
         let told = Told::default().log_in((0, 1), 7);
         told.choose((2, 3), 7, false).log_in((4, 5), 7)
@@ -142,7 +143,7 @@ fn what_an_agent_has_chosen_is_shown_and_a_login_that_joins_leaves_it() {
 }
 
 #[test]
-fn a_login_whose_answer_was_lost_may_be_in_force_or_not() {
+fn login_with_unknown_outcome_may_or_may_not_take_effect() {
     let lost = || Told::default().lost("login", json!({ "ready": true }), 0);
     lost().shown((1, 2), 0, true).shown((3, 4), 7, true).holds();
     lost().shown((1, 2), 0, true).log_in((3, 4), 9).holds();
@@ -154,7 +155,7 @@ fn a_login_whose_answer_was_lost_may_be_in_force_or_not() {
 }
 
 #[test]
-fn who_was_left_alone_for_half_a_day_may_be_logged_out() {
+fn idle_session_may_expire_after_twelve_hours() {
     let day = 24 * 3_600;
     let told = || Told::default().log_in((0, 1), 7);
     told().shown((day, day + 1), 0, true).holds();
@@ -165,7 +166,7 @@ fn who_was_left_alone_for_half_a_day_may_be_logged_out() {
 }
 
 #[test]
-fn a_list_shows_the_last_pause_that_was_acknowledged_or_its_end() {
+fn queue_list_reflects_last_acknowledged_pause_or_resume() {
     Told::default()
         .queue((0, 1), false)
         .pause("pause", (2, 10))
@@ -178,7 +179,7 @@ fn a_list_shows_the_last_pause_that_was_acknowledged_or_its_end() {
     let forgotten = Told::default()
         .pause("pause", (2, 10))
         .queue((11, 12), false);
-    let rule = "a list shows what was acknowledged";
+    let rule = "queue lists reflect acknowledged pauses";
     assert_eq!(forgotten.breaks(), (rule, 2));
     let goes_on = Told::default()
         .pause("pause", (2, 10))

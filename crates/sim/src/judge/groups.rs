@@ -1,7 +1,8 @@
-//! What the replicas of each group have, held against each other and against the pure machine.
-//! Promise: one leader in a term; what one node has applied at an index, every node applies there, for ever; a
-//! leader's log reaches as far as what was applied before its term; every state is what the entries make.
-//! Not here: where this is seen (`witness`).
+//! Compares the replicas of each Raft group with each other and with an independent replay of the
+//! log.
+//!
+//! The main invariants are election safety, immutability of committed entries, leader completeness
+//! and deterministic state. The observations come from `observer`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,52 +31,54 @@ use crate::invariants::node_keeps::Kept;
 use crate::invariants::same_states::{self, States};
 use crate::invariants::{self, Found, no_gap, nothing_breaks, one_home};
 
-/// The number of the control group.
+/// Raft group ID of the control group.
 pub(super) const CONTROL: u32 = 0;
 
-/// Answers of several cells that wait until all of them are known so far.
+/// Maximum number of multi-cell responses waiting for the replay to catch up.
 const TOGETHER_MAX: usize = 256;
-/// Every edge knows of a cell after this: no fault that keeps it from hearing of it lasts longer.
+/// Time after which every edge is assumed to know about a new cell, in milliseconds. Faults do not
+/// delay that any longer.
 const KNOWN_AFTER_MS: u64 = 30_000;
 
-/// All groups.
+/// Checks the invariants of all Raft groups.
 #[derive(Default)]
 pub struct Groups {
     groups: BTreeMap<u32, Known>,
-    /// What was shown of several cells, until all of them are known so far.
+    /// Multi-cell responses that wait until the replay has caught up in every cell.
     together: VecDeque<Together>,
-    /// Cells that edges ask, as far as the control group's entries say, and since when on the world's clock.
+    /// The running cells according to the control group's log, and the simulated time at which that
+    /// set last changed.
     serving: (BTreeSet<u32>, u64),
-    /// What that clock shows.
+    /// Current simulated time, in milliseconds.
     now_ms: u64,
     kept: Kept,
-    /// The last entry of each cell when it was last looked who is in two of them.
+    /// The applied index of each cell at the last cross-cell check.
     swept: Applieds,
     uncovered: Uncovered,
-    /// The ids of messages that stand in a conversation.
+    /// IDs of all messages that were stored in a conversation.
     messages: BTreeSet<String>,
 }
 
-/// The floor of several cells as somebody was shown it.
+/// Statistics from several cells, as returned to a client in one response.
 struct Together {
-    /// The last entry of each cell when it was asked for.
+    /// The applied index of each cell when the call started.
     from: Applieds,
-    /// The sum of the entries that it holds for.
+    /// The sum of the cells' applied indexes, as given in the response.
     sum: u64,
     floor: Floor,
 }
 
-/// The last entry applied in each cell.
+/// The last applied index of each cell.
 pub type Applieds = BTreeMap<u32, u64>;
 
-/// One group as all its replicas together show it.
+/// The checker's state for one group, built from the observations of all its replicas.
 struct Known {
     applied: Applied,
     next: u64,
     leaders: Leaders,
     lasts: LastOfTerms,
     chains: Chains,
-    /// The chain that the entries up to `next` make.
+    /// The log chain hash of all entries before `next`.
     chain: Chain,
     committed: Committed,
     prover: Prover,
@@ -108,13 +111,13 @@ impl Known {
         }
     }
 
-    /// Whether the state has every claim that no entry has settled.
+    /// Checks that the replayed state still has every unreleased remote agent request.
     fn keeps_claims(&self) -> Found {
         let across = self.prover.state().map(|cell| cell.state().across());
         (self.unsettled).check(|offer| across.is_some_and(|all| all.claim(offer).is_some()))
     }
 
-    /// Remembers what the entries make up to here.
+    /// Records the state hash and statistics of the replayed state at its current index.
     fn remember(&mut self) -> Found {
         let state = self.prover.state();
         let (Some(cell), Some(applied)) = (state, self.prover.applied()) else {
@@ -129,7 +132,7 @@ impl Known {
     }
 }
 
-/// What each queue of a cell holds, by name.
+/// Returns the conversation counts of each queue in a cell, by name.
 fn queues_of(state: &State) -> impl Iterator<Item = (&str, OfQueue)> {
     state.queues().map(move |queue| {
         let gauges = state.gauges(&queue.name).map(|(_, gauges)| gauges);
@@ -145,7 +148,7 @@ fn queues_of(state: &State) -> impl Iterator<Item = (&str, OfQueue)> {
     })
 }
 
-/// The units of each agent, by name.
+/// Returns the used and total capacity units of each agent, by name.
 fn agents_of(state: &State) -> impl Iterator<Item = (&str, OfAgent)> {
     state.agents().map(move |agent| {
         let used = u64::from(state.units_used(&agent.name));
@@ -154,7 +157,7 @@ fn agents_of(state: &State) -> impl Iterator<Item = (&str, OfAgent)> {
     })
 }
 
-/// The floor of a cell as clients may be shown it.
+/// Returns the statistics that clients should see for `state`.
 fn floor_of(state: &State) -> Floor {
     let queues = queues_of(state).map(|(name, numbers)| (name.to_owned(), numbers));
     let agents = agents_of(state).map(|(name, units)| (name.to_owned(), units));
@@ -164,7 +167,8 @@ fn floor_of(state: &State) -> Floor {
     }
 }
 
-/// Whether it is the floor of this state: the same numbers under the same names, which both have in order.
+/// Returns true if `stats` matches `state`, without allocating. Relies on both being sorted by
+/// name.
 fn is_floor_of(state: &State, floor: &Floor) -> bool {
     let queues = floor.queues.iter();
     let agents = floor.agents.iter();
@@ -176,7 +180,7 @@ fn is_floor_of(state: &State, floor: &Floor) -> bool {
             .eq(agents_of(state))
 }
 
-/// The ids of the messages that an entry has stored.
+/// Returns the IDs of the messages that `events` added.
 fn messages(events: &[Event]) -> impl Iterator<Item = String> {
     events.iter().filter_map(|event| match event {
         Event::ItemAdded { item, .. } => match &item.kind {
@@ -193,19 +197,19 @@ fn content(record: &Record) -> [u8; 16] {
     content
 }
 
-/// What does not hold of something.
+/// Returns a function that converts a failed check into a violation report about `subject`.
 fn of(subject: impl FnOnce() -> String) -> impl FnOnce(invariants::Breach) -> Violation {
     move |(rule, seen)| Violation::new(rule, subject(), seen)
 }
 
-/// A rule of a cell that does not hold.
+/// Converts a failed state machine invariant into a violation report.
 fn of_cell(subject: String, breach: Breach) -> Violation {
     let subject = match &breach.about {
         Some(about) => format!("{} at {subject}", about.who),
         None => subject,
     };
     let before = breach.before().to_vec();
-    let mut violation = Violation::new("the rules of the cell", subject, breach.seen);
+    let mut violation = Violation::new("state machine invariants", subject, breach.seen);
     violation.before.push(format!("rule: {}", breach.rule));
     violation.before.extend(before);
     violation
@@ -218,19 +222,19 @@ impl Groups {
             .or_insert_with(|| Known::new(group))
     }
 
-    /// A process says that it leads a group in a term.
+    /// Records that a process claims to lead `group` in `term`.
     ///
     /// # Errors
-    /// When another one led in that term.
+    /// Fails if another process led in that term.
     pub fn leads(&mut self, life: Life, group: u32, term: u64) -> Result<(), Violation> {
         let leads = self.known(group).leaders.leads(life, term);
         leads.map_err(of(|| format!("group {group} in term {term}")))
     }
 
-    /// A node has begun to lead in a term, with a log up to an entry.
+    /// Checks a node that was elected in `term` with a log ending at `last_index`.
     ///
     /// # Errors
-    /// When its log is short of what was applied in earlier terms.
+    /// Fails if its log lacks an entry applied in an earlier term.
     pub fn began(
         &mut self,
         node: usize,
@@ -241,20 +245,23 @@ impl Groups {
         complete.map_err(of(|| format!("group {group} in term {term}")))
     }
 
-    /// A leader says how far it is; the entry that must be on a quorum now, if there is another one.
+    /// Records a leader's report. Returns the newly committed index that must now be on a quorum,
+    /// if any.
     pub fn said(&mut self, group: u32, said: &Said) -> Option<u64> {
         self.known(group).committed.said(said)
     }
 
-    /// The first entry of a group that no node has shown yet.
+    /// Returns the first index in `group` that no node has reported yet.
     pub fn due(&mut self, group: u32) -> u64 {
         self.known(group).next
     }
 
-    /// A node has applied an entry; whether that is news.
+    /// Records that `node` applied an entry. If it is the first node to do so, replays the entry
+    /// and returns true.
     ///
     /// # Errors
-    /// When another node has another entry or another chain there, or the machine finds a rule broken.
+    /// Fails if another node has a different entry or chain hash at that index, or if the replay
+    /// violates an invariant.
     pub fn applied(
         &mut self,
         node: usize,
@@ -286,7 +293,8 @@ impl Groups {
         }
         known.lasts.applied(index, record.term);
         known.next += 1;
-        // A node that has purged the entry since it was read shows no chain.
+        // Recompute the chain hash, because a node reports none if it purged the entry after
+        // reading it.
         let made = known.chain.next(record.term, index, &record.payload);
         known.chain = made;
         let fits = known.chains.shown(node, index, made.0);
@@ -307,15 +315,16 @@ impl Groups {
         }
     }
 
-    /// Whether a message stands in a conversation, or stood in one that has left the state.
+    /// Returns true if the message was ever stored in a conversation, including one that has since
+    /// been evicted.
     pub fn has_message(&self, id: &str) -> bool {
         self.messages.contains(id)
     }
 
-    /// A node's state of a cell holds for an index and has this machine chain.
+    /// Checks a node's state hash for a cell at `index`.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if it differs from the replayed hash.
     pub fn state(
         &mut self,
         node: usize,
@@ -327,10 +336,11 @@ impl Groups {
         shown.map_err(of(|| format!("node {node} of group {group}")))
     }
 
-    /// A node's whole state of a cell, at the index up to which it has applied; whether it could be compared.
+    /// Compares a node's full cell state with the replayed state. Returns false if they are at
+    /// different indexes.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if the states differ.
     pub fn whole(
         &self,
         node: usize,
@@ -349,14 +359,16 @@ impl Groups {
         Ok(true)
     }
 
-    /// A node's state of the control group; whether it could be compared.
+    /// Compares a node's control group state with the replayed state. Returns false if they are at
+    /// different indexes.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if the states differ.
     pub fn control(&self, node: usize, shown: &ControlParts) -> Result<bool, Violation> {
         let known = self.groups.get(&CONTROL);
         let ours = known.and_then(|known| known.prover.control_state());
-        // Entries that ask nothing of the machine leave no trace in it.
+        // Compare the state machines' own indexes, because entries without a command do not advance
+        // them.
         let Some(ours) = ours.filter(|ours| ours.parts().applied == shown.applied) else {
             return Ok(false);
         };
@@ -365,10 +377,10 @@ impl Groups {
         Ok(true)
     }
 
-    /// The clock of a cell, looked at when the world's stands at `now_ms`.
+    /// Checks a cell's clock at simulated time `now_ms`.
     ///
     /// # Errors
-    /// When it does not go as the world's does.
+    /// Fails if cell time diverges from simulated time.
     pub fn clock(&mut self, group: u32, now_ms: u64) -> Result<(), Violation> {
         self.now_ms = now_ms;
         if group == CONTROL {
@@ -390,21 +402,23 @@ impl Groups {
         goes.map_err(of(|| format!("group {group}")))
     }
 
-    /// A node has a log up to `last_log`, and has written and applied what is up to `applied`.
+    /// Checks a node's `progress` in a group: the last index that it has written and applied, and
+    /// the end of its log.
     ///
     /// # Errors
-    /// When its log ends before what it had applied in an earlier life.
+    /// Fails if the log ends before an entry that the node applied earlier.
     pub fn holds(&mut self, node: usize, group: u32, has: (u64, u64)) -> Result<(), Violation> {
         let held = self.kept.holds(node, group, has);
         held.map_err(of(|| format!("node {node} of group {group}")))
     }
 
-    /// The disk of a node has lost what was not synced: what others committed may be among it.
+    /// Records that `node` lost its unsynced writes, which may include entries that other nodes
+    /// committed.
     pub fn lost_power(&mut self, node: usize) {
         self.kept.lost_power(node);
     }
 
-    /// The entries that whoever asks now is sure to see.
+    /// Returns the index in each running cell that any read starting now must reflect.
     pub fn applieds(&self) -> Applieds {
         let cells = self.cells();
         let cells = cells.filter(|(group, _)| self.serving.0.contains(group));
@@ -420,13 +434,14 @@ impl Groups {
         };
         let cells = control.parts().cells.iter();
         let running = cells.filter(|(_, cell)| cell.running).map(|(id, _)| id.0);
-        // Each node is looked at many times a second, and hardly ever has a cell begun.
+        // This runs many times per second and the set rarely changes, so compare before allocating.
         if !running.clone().eq(self.serving.0.iter().copied()) {
             self.serving = (running.collect(), self.now_ms);
         }
     }
 
-    /// Whether an agent has ever belonged to another cell: an edge that is behind may ask that one.
+    /// Returns true if the agent was ever moved between cells. A lagging edge may still query the
+    /// old cell.
     pub fn has_moved(&self, agent: &str) -> bool {
         let known = self.groups.get(&CONTROL);
         let control = known.and_then(|known| known.prover.control_state());
@@ -436,11 +451,11 @@ impl Groups {
         })
     }
 
-    /// Somebody was shown the floor at an index, of several cells at the sum of theirs, after asking when `from` was
-    /// applied.
+    /// Checks statistics returned to a client. `from` holds the applied indexes when the call
+    /// started, and `sum` is the response's index, summed over all cells.
     ///
     /// # Errors
-    /// When the entries make another.
+    /// Fails if the statistics differ from the replayed state.
     pub fn shown(&mut self, from: Applieds, sum: u64, floor: Floor) -> Result<(), Violation> {
         let mut cells = self.groups.iter_mut().filter(|(group, _)| **group > 0);
         match (cells.next(), cells.next()) {
@@ -448,7 +463,7 @@ impl Groups {
                 let shown = known.floors.shown(sum, floor);
                 shown.map_err(of(|| format!("group {group}")))
             }
-            // The edge that was asked may not know a young cell yet.
+            // The edge that served the call may not know about a new cell yet.
             _ if self.serving.1 + KNOWN_AFTER_MS > self.now_ms => Ok(()),
             _ => {
                 if self.together.len() == TOGETHER_MAX {
@@ -460,10 +475,10 @@ impl Groups {
         }
     }
 
-    /// Judges what was shown of several cells, as far as they are known.
+    /// Checks the pending multi-cell responses for which the replay has caught up.
     fn check_together(&mut self) -> Result<(), Violation> {
         for shown in std::mem::take(&mut self.together) {
-            // One that began meanwhile may be in it or not.
+            // Skip the response if a cell has started since, because it may or may not be included.
             if !shown.from.keys().eq(self.serving.0.iter()) {
                 continue;
             }
@@ -479,10 +494,10 @@ impl Groups {
         Ok(())
     }
 
-    /// Looks at the whole state of every cell that has applied anything since the last time.
+    /// Runs the full-state checks on every cell that has applied entries since the last sweep.
     ///
     /// # Errors
-    /// The first rule that does not hold.
+    /// Returns the first violation found.
     pub fn sweep(&mut self) -> Result<(), Violation> {
         for (group, known) in &mut self.groups {
             known.prover.finish().map_err(|breach| {
@@ -510,7 +525,8 @@ impl Groups {
         Ok(())
     }
 
-    /// The last entries that touched somebody, oldest first: those of one cell, or of each.
+    /// Returns the recent entries that affected `about`, oldest first, from the given cell or from
+    /// all cells.
     pub fn recent(&self, about: &About, cell: Option<u32>) -> Vec<String> {
         let asked = |group: u32| cell.is_none_or(|cell| cell == group);
         let cells = self.groups.iter().filter(|(group, _)| asked(**group));
@@ -521,19 +537,19 @@ impl Groups {
         recent.collect()
     }
 
-    /// The cells that were seen, with the state that their entries make.
+    /// Returns every observed cell with its replayed state.
     pub fn cells(&self) -> impl Iterator<Item = (u32, &Cell)> {
         self.groups
             .iter()
             .filter_map(|(group, known)| Some((*group, known.prover.state()?)))
     }
 
-    /// Entries that were applied, in all groups.
+    /// Returns the total number of entries applied across all groups.
     pub fn entries(&self) -> u64 {
         self.groups.values().map(|known| known.next).sum()
     }
 
-    /// Terms in which somebody led, in all groups.
+    /// Returns the total number of terms that had a leader, across all groups.
     pub fn elections(&self) -> u64 {
         self.groups
             .values()

@@ -1,4 +1,4 @@
-//! What is found when replicas show what does not fit together.
+//! Tests that inconsistent replica observations are detected.
 
 use bytes::Bytes;
 use domain::cell::command::{self, Command, Intent, LogIn, Open};
@@ -19,7 +19,8 @@ fn record(index: u64, term: u64, payload: &'static [u8]) -> Record {
     }
 }
 
-/// The log of a cell that adopts the sample's floor plan and then is asked these things, one a second.
+/// Builds the log of a cell that adopts the sample routing configuration and then applies
+/// `commands`, one per second.
 fn asked(commands: Vec<Command>) -> Vec<Record> {
     let plan = VersionedPlan {
         version: PlanVersion(1),
@@ -65,7 +66,7 @@ fn log_in(agent: &str) -> Command {
 }
 
 #[test]
-fn two_leaders_in_a_term_are_found() {
+fn detects_two_leaders_in_one_term() {
     let mut groups = Groups::default();
     let [first, other] = [0, 1].map(|node| Life { node, life: 3 });
     assert_eq!(groups.leads(first, 1, 5), Ok(()));
@@ -77,7 +78,7 @@ fn two_leaders_in_a_term_are_found() {
 }
 
 #[test]
-fn another_entry_at_an_applied_index_is_found() {
+fn detects_different_entry_at_applied_index() {
     let mut groups = Groups::default();
     for index in 0..3 {
         assert_eq!(groups.applied(0, 1, &record(index, 1, b""), None), Ok(true));
@@ -95,7 +96,7 @@ fn another_entry_at_an_applied_index_is_found() {
 }
 
 #[test]
-fn a_leader_with_a_log_that_is_too_short_is_found() {
+fn detects_leader_with_incomplete_log() {
     let mut groups = Groups::default();
     for index in 0..3 {
         groups.applied(0, 1, &record(index, 1, b""), None).unwrap();
@@ -106,19 +107,19 @@ fn a_leader_with_a_log_that_is_too_short_is_found() {
 }
 
 #[test]
-fn a_node_that_comes_back_with_less_is_found_unless_it_lost_its_power() {
+fn detects_lost_entries_except_after_power_cut() {
     let mut groups = Groups::default();
     assert_eq!(groups.holds(0, 1, (7, 9)), Ok(()));
     assert_eq!(groups.holds(0, 2, (0, 3)), Ok(()), "another group");
     assert_eq!(groups.holds(0, 1, (2, 7)), Ok(()));
     let found = groups.holds(0, 1, (2, 6)).unwrap_err();
-    assert_eq!(found.rule, "a node keeps what it had");
+    assert_eq!(found.rule, "applied entries survive a restart");
     groups.lost_power(0);
     assert_eq!(groups.holds(0, 1, (2, 6)), Ok(()));
 }
 
 #[test]
-fn a_whole_state_that_differs_under_the_same_chain_is_found() {
+fn detects_different_state_with_same_hash() {
     let mut groups = Groups::default();
     groups.applied(0, 1, &record(0, 1, b""), None).unwrap();
     let same = groups.cells().next().unwrap().1.clone();
@@ -127,36 +128,36 @@ fn a_whole_state_that_differs_under_the_same_chain_is_found() {
     let mut other = same.clone();
     other.set_chain(domain::cell::checkpoint::Digest([3; 16]));
     let found = groups.whole(0, 1, (&other, 0)).unwrap_err();
-    assert_eq!(found.rule, "every state is what the entries make");
+    assert_eq!(found.rule, "replica state matches log replay");
 }
 
 #[test]
-fn a_control_state_that_the_entries_do_not_make_is_found() {
+fn detects_wrong_control_state() {
     let mut groups = Groups::default();
     let mut shown = ControlParts::default();
-    assert_eq!(groups.control(0, &shown), Ok(false), "nothing is known");
+    assert_eq!(groups.control(0, &shown), Ok(false), "no entry has been replayed");
     groups.applied(0, 0, &record(0, 1, b""), None).unwrap();
     assert_eq!(groups.control(0, &shown), Ok(true));
     shown.wall_ms = 7;
     let found = groups.control(0, &shown).unwrap_err();
-    assert_eq!(found.rule, "every state is what the entries make");
+    assert_eq!(found.rule, "replica state matches log replay");
     shown.applied.0 = 1;
     assert_eq!(groups.control(0, &shown), Ok(false), "not comparable");
 }
 
 #[test]
-fn a_state_that_the_entries_do_not_make_is_found() {
+fn detects_wrong_state_hash() {
     let mut groups = Groups::default();
     groups.applied(0, 1, &record(0, 1, b""), None).unwrap();
     let made = groups.cells().next().unwrap().1.state().meta().chain.0;
     assert_eq!(groups.state(0, 1, 0, made), Ok(()));
     assert_eq!(groups.state(0, 1, 7, [9; 16]), Ok(()), "not comparable");
     let found = groups.state(0, 1, 0, [9; 16]).unwrap_err();
-    assert_eq!(found.rule, "every state is what the entries make");
+    assert_eq!(found.rule, "replica state matches log replay");
 }
 
 #[test]
-fn a_chain_that_the_records_do_not_make_is_found_though_the_first_node_showed_none() {
+fn detects_wrong_chain_when_first_node_reported_none() {
     let mut groups = Groups::default();
     let first = record(0, 1, b"");
     let made = Chain::default().next(1, 0, b"");
@@ -168,23 +169,23 @@ fn a_chain_that_the_records_do_not_make_is_found_though_the_first_node_showed_no
     assert_eq!(
         second.unwrap_err().rule,
         "log matching",
-        "the first to show it"
+        "the first report of an entry is checked too"
     );
 }
 
 #[test]
-fn a_floor_that_is_shown_and_not_stored_is_found() {
+fn detects_stats_that_differ_from_state() {
     let mut groups = Groups::default();
     groups.applied(0, 1, &record(0, 1, b""), None).unwrap();
     assert_eq!(groups.shown(Applieds::new(), 0, Floor::default()), Ok(()));
     let mut other = Floor::default();
     other.agents.insert("ana".to_owned(), (25, 75));
     let found = groups.shown(Applieds::new(), 0, other).unwrap_err();
-    assert_eq!(found.rule, "the floor is shown as it is stored");
+    assert_eq!(found.rule, "reported statistics match the cell state");
 }
 
 #[test]
-fn each_entry_has_the_floor_of_its_state_and_shares_it_with_those_that_move_nothing() {
+fn stats_are_recorded_per_entry_and_shared_when_unchanged() {
     let mut groups = Groups::default();
     let (mut shown, mut kept) = (Vec::new(), Vec::new());
     let commands = vec![
@@ -204,14 +205,14 @@ fn each_entry_has_the_floor_of_its_state_and_shares_it_with_those_that_move_noth
         assert_eq!(groups.shown(Applieds::new(), index, floor), Ok(()));
     }
     let [.., before, opened, ticked] = &kept[..] else {
-        panic!("{} floors", kept.len());
+        panic!("expected at least three stats values, got {}", kept.len());
     };
     assert_ne!(before, opened);
     assert!(Arc::ptr_eq(opened, ticked));
 }
 
 #[test]
-fn whoever_is_at_a_second_cell_since_the_last_sweep_is_found_by_the_next() {
+fn next_sweep_detects_agent_in_second_cell() {
     let mut groups = Groups::default();
     let both = asked(vec![log_in("grace-miller")]);
     let (login, before) = both.split_last().unwrap();

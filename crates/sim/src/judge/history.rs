@@ -1,6 +1,7 @@
-//! What clients did, in the form in which any checker can judge it.
-//! Promise: one line for each call, in the order in which they ended; a call whose outcome is unknown has no return.
-//! Not here: judging it (`promises`, `conversation`, `floor`).
+//! The history of client calls, in a JSON Lines format that external checkers can also read.
+//!
+//! There is one line per call, in order of completion. A call with an unknown outcome has no return
+//! time. The checks are in `guarantees`, `conversation` and `supervisor_view`.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Write};
@@ -8,59 +9,70 @@ use std::io::{self, BufRead, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// It was done.
+    /// The call succeeded.
     Ok,
-    /// It was certainly not done.
+    /// The call definitely had no effect.
     Refused,
-    /// It may have been done.
+    /// The call may or may not have taken effect.
     Unknown,
 }
 
-/// One call.
+/// One client call with its arguments, timing and result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Call {
-    /// Its place among all.
+    /// Position of the call in the history, starting at 1.
     pub id: u64,
-    /// Who called.
+    /// Name of the calling client.
     pub client: String,
-    /// What was called.
+    /// Name of the operation.
     pub op: Cow<'static, str>,
-    /// The conversation, empty where the call is about none.
+    /// ID of the conversation, or empty if the call does not concern one.
     #[serde(default)]
     pub conversation: String,
-    /// What it was given: the `id` of a message, the `epoch` in which an agent acts, the conversation that was named
-    /// (`to`) where another one took the message; of a `login`, a `logout` and a `capacity` the `session`, if the agent's
-    /// desk had heard of one, and whether the agent is `ready`; of a `pause` and its end (`resume queue`) the `queue`.
+    /// The arguments, as a JSON object with these keys where they apply:
+    ///
+    /// - `id`: the message or request ID.
+    /// - `epoch`: the owner epoch of an agent's action.
+    /// - `to`: the conversation that was addressed, which may differ from the one that stored the
+    ///   message.
+    /// - `session` and `ready`: for `login`, `logout` and `capacity`, the session number if the
+    ///   client knows it, and the agent's status.
+    /// - `queue`: the target of `pause` and `resume queue`.
     #[serde(default)]
     pub args: Value,
-    /// When it was called, nanoseconds on one clock for all clients.
+    /// Start time, in nanoseconds on a clock shared by all clients.
     pub call_ns: u64,
-    /// When it came back; none for an unknown outcome.
+    /// Return time on the same clock, or `None` if the outcome is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub return_ns: Option<u64>,
-    /// How it ended.
+    /// Whether the call succeeded, was refused or has an unknown outcome.
     pub outcome: Outcome,
-    /// What came back: of a stored message its `sequence`; of an accept its `epoch`; of a refusal its `reason`; of a
-    /// read its `messages` as pairs of place and id, its `last` place, whether it has `ended` or `goes_on` elsewhere,
-    /// and its `epoch`. Of a login its `session`. Of what staff read: `queues` says which are `paused`, `agents` who has
-    /// which `session` (0 for none) and is `ready`, both with the cells that are `missing`; a `list` has `conversations`
-    /// that have `ended` or not, each with its `epoch`, and whether it is the `whole` of what is open.
+    /// The response, as a JSON object whose keys depend on the operation:
+    ///
+    /// - A stored message has its `sequence`, an accept its `epoch`, a login its `session`, and a
+    ///   refusal its `reason`.
+    /// - A read has `messages` as (sequence number, ID) pairs, the `last` sequence number, the
+    ///   owner `epoch`, and the flags `ended` and `goes_on` (continued under a new ID).
+    /// - `queues` has each queue's `paused` state, and `agents` has each agent's `session` (0 if
+    ///   logged out) and `ready` status. Both list unreachable cells in `missing`.
+    /// - `list` has `conversations`, each with `ended` and `epoch`. `whole` is true if it includes
+    ///   every open conversation.
     #[serde(default)]
     pub value: Value,
 }
 
-/// All calls of a run, in the order in which they ended.
+/// All calls of a run, in order of completion.
 #[derive(Debug, Default)]
 pub struct History {
     calls: Vec<Call>,
 }
 
 impl History {
-    /// Adds a call that has ended.
+    /// Appends a completed call and assigns its ID.
     pub fn add(&mut self, mut call: Call) {
         call.id = self.calls.len() as u64 + 1;
         if call.outcome == Outcome::Unknown {
@@ -69,12 +81,12 @@ impl History {
         self.calls.push(call);
     }
 
-    /// The calls.
+    /// Returns all calls in order of completion.
     pub fn calls(&self) -> &[Call] {
         &self.calls
     }
 
-    /// How many calls of this kind a client has made to a conversation.
+    /// Counts the `op` calls that `client` made to `conversation`.
     pub fn of(&self, client: &str, op: &str, conversation: &str) -> usize {
         let such = |call: &&Call| {
             call.client == client && call.op == op && call.conversation == conversation
@@ -82,16 +94,16 @@ impl History {
         self.calls.iter().filter(such).count()
     }
 
-    /// How many ended so.
+    /// Counts the calls with the given outcome.
     pub fn count(&self, outcome: Outcome) -> usize {
         let such = |call: &&Call| call.outcome == outcome;
         self.calls.iter().filter(such).count()
     }
 
-    /// Reads one object a line; empty lines are passed by.
+    /// Parses a history with one JSON object per line, skipping blank lines.
     ///
     /// # Errors
-    /// When it cannot be read, or a line is no call: it is named.
+    /// Fails on an I/O error or an invalid line. A parse error includes the line number.
     pub fn read(from: impl BufRead) -> io::Result<Self> {
         let mut calls = Vec::new();
         for (line, number) in from.lines().zip(1_u64..) {
@@ -110,10 +122,10 @@ impl History {
         Ok(Self { calls })
     }
 
-    /// Writes one object a line.
+    /// Writes the history as one JSON object per line.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails on an I/O error.
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
         for call in &self.calls {
             serde_json::to_writer(&mut *to, call)?;
@@ -127,9 +139,10 @@ impl History {
 mod tests {
     use super::*;
 
-    /// A number longer than any sequence once came back as its neighbour.
+    /// Regression test: a very large number used to be rounded to an adjacent float on a round
+    /// trip.
     #[test]
-    fn what_is_written_reads_as_it_was_however_long_its_numbers_are() {
+    fn very_large_numbers_round_trip() {
         let number = "5".repeat(77);
         let line = format!(
             r#"{{"id":1,"client":"reader","op":"read","conversation":"c1-5","args":{{}},"call_ns":1,"return_ns":2,"outcome":"ok","value":{{"last":1{number}}}}}"#

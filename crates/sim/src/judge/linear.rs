@@ -1,53 +1,57 @@
-//! Whether calls that overlapped can stand in one order: linearizability of one object.
-//! Promise: "no order" is said only when every order was tried, "an order" only when one was found; a search that
-//! meets its bound says so.
-//! Not here: what the object is (`conversation`).
+//! A linearizability checker for a single object.
 //!
-//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe
-//! ("Testing for linearizability", 2017): a set of calls that have had their effect, with the state they made, is never
-//! looked at twice. An object is judged by itself, because a history is linearizable where each of its objects is
-//! (Horn and Kroening, "Faster linearizability checking via P-compositionality", 2015).
+//! A history is rejected only after every order has been ruled out, and accepted only when a valid
+//! order is found. A search that reaches its state limit is reported as inconclusive. The
+//! conversation model is in `conversation`.
+//!
+//! The algorithm is from Wing and Gong ("Testing and verifying concurrent objects", 1993), with
+//! memoization from Lowe ("Testing for linearizability", 2017): each pair of linearized calls and
+//! resulting state is visited once. Objects are checked separately, because a history is
+//! linearizable if the history of each object is (Horn and Kroening, "Faster linearizability
+//! checking via P-compositionality", 2015).
 
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// An object that does one thing at a time.
+/// The sequential specification of an object.
 pub trait Object {
-    /// What is done to it, with the answer that was seen.
+    /// An operation on the object, including the observed response.
     type Act;
-    /// Its state.
+    /// The state of the object.
     type State: Clone + Eq + Hash;
 
-    /// The state in which nothing was done yet.
+    /// Returns the initial state.
     fn begin(&self) -> Self::State;
 
-    /// The state after an act, none where the act cannot have had its answer in this state.
+    /// Returns the state after `op`, or `None` if its response is impossible in `state`.
     fn step(&self, state: &Self::State, act: &Self::Act) -> Option<Self::State>;
 }
 
-/// One call to an object.
+/// An operation with its invocation and return times.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timed<A> {
-    /// What was done, and answered.
+    /// The operation and its response.
     pub act: A,
-    /// When it was called.
+    /// Invocation time.
     pub called: u64,
-    /// When it came back. None: it may have its effect once, at any time after it was called, or never.
+    /// Return time. If `None`, the operation may take effect at most once, at any time after its
+    /// invocation.
     pub returned: Option<u64>,
 }
 
-/// What a search found.
+/// The result of a linearizability search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The calls can stand in an order.
+    /// A valid order exists.
     Ordered,
-    /// They cannot.
+    /// No valid order exists.
     NoOrder,
-    /// More states than were allowed.
+    /// The search reached its state limit.
     NotDecided,
 }
 
-/// The calls that have had their effect: all before `all_before`, and those of the words, counted from there.
+/// The set of linearized calls, as a bitset. `all_before` is the length of its leading run of set
+/// bits.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Done {
     all_before: usize,
@@ -76,10 +80,10 @@ impl Done {
     }
 }
 
-/// Looks for an order of calls in which each has its effect between its call and its return.
+/// Searches for an order in which every call takes effect between its invocation and its return.
 ///
-/// Two calls are side by side where one came back in the moment in which the other was called. At most `states_max`
-/// states are looked at.
+/// A call that starts at the instant another returns is treated as concurrent with it. At most
+/// `states_max` states are visited.
 pub fn order<O: Object>(object: &O, calls: &[Timed<O::Act>], states_max: usize) -> Verdict {
     let mut calls: Vec<&Timed<O::Act>> = calls.iter().collect();
     calls.sort_by_key(|call| (call.called, call.returned.unwrap_or(u64::MAX)));
@@ -90,16 +94,16 @@ pub fn order<O: Object>(object: &O, calls: &[Timed<O::Act>], states_max: usize) 
         let open = (done.all_before..calls.len()).filter(|at| !done.has(*at));
         let ends = open.clone().filter_map(|at| calls[at].returned).min();
         let Some(ends) = ends else {
-            // What is left may as well never have its effect.
+            // The remaining calls never returned, so they need not take effect.
             return Verdict::Ordered;
         };
-        // The last one that is put on the stack is tried first: the one that was called first.
+        // Push in reverse so that the earliest call is tried first.
         let may_come: Vec<usize> = open.take_while(|at| calls[*at].called <= ends).collect();
         for at in may_come.into_iter().rev() {
             let Some(next) = object.step(&state, &calls[at].act) else {
                 continue;
             };
-            // A call without a return that changes nothing may as well never have its effect.
+            // A call that never returned and changes nothing can be treated as never taking effect.
             if calls[at].returned.is_none() && next == state {
                 continue;
             }
@@ -117,11 +121,12 @@ pub fn order<O: Object>(object: &O, calls: &[Timed<O::Act>], states_max: usize) 
     Verdict::NoOrder
 }
 
-/// The fewest calls that still have no order, as far as leaving out one after the other finds them: the places of the
-/// calls whose return is needed for that, in the order in which they were called.
+/// Greedily reduces a non-linearizable history. Returns the indexes of the calls whose responses
+/// are needed for the violation, in invocation order.
 ///
-/// `soften` says what a call is without what its return says: with a later end, or nothing at all. Calls that cannot
-/// be ordered within `states_max` states are given; each search is bounded so.
+/// `weaken` returns a call without the constraints of its response: either with a later return
+/// time, or `None` to drop it. `calls` must be provably non-linearizable within `states_max`
+/// states, and that limit applies to each search.
 pub fn cannot_be_ordered<O: Object>(
     object: &O,
     calls: &[Timed<O::Act>],
@@ -144,7 +149,8 @@ where
         };
         calls.iter().map(kept).collect()
     };
-    // What has no order up to a moment has none later: the first such moment is found by halves.
+    // Once a prefix is not linearizable, no longer prefix is, so binary search for the shortest
+    // one.
     let mut ends: Vec<u64> = calls.iter().filter_map(|call| call.returned).collect();
     ends.sort_unstable();
     let first = ends.partition_point(|end| !none(&until(*end)));

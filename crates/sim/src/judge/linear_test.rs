@@ -1,13 +1,13 @@
-//! The search, on a register whose histories are known from the literature, and against trying every order.
+//! Tests the search on register histories from the literature and against a brute-force search.
 
 use runtime::Random;
 
 use super::linear::{Object, Timed, Verdict, cannot_be_ordered, order};
 
-/// More than any of these histories needs.
+/// A state limit that is ample for all of these histories.
 const STATES_MAX: usize = 10_000;
 
-/// A register that holds a number, first 0.
+/// An integer register with initial value 0.
 struct Register;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ fn judged(calls: &[Timed<Act>]) -> Verdict {
 }
 
 #[test]
-fn calls_one_after_the_other_have_the_order_in_which_they_came() {
+fn sequential_calls_keep_real_time_order() {
     use Act::{Read, Write};
     assert_eq!(judged(&[]), Verdict::Ordered);
     let fine = [call(Write(1), 0, 1), call(Read(1), 2, 3)];
@@ -61,11 +61,11 @@ fn calls_one_after_the_other_have_the_order_in_which_they_came() {
     let stale = [call(Write(1), 0, 1), call(Read(0), 2, 3)];
     assert_eq!(judged(&stale), Verdict::NoOrder);
     let side_by_side = [call(Write(1), 0, 2), call(Read(0), 2, 3)];
-    assert_eq!(judged(&side_by_side), Verdict::Ordered, "in one moment");
+    assert_eq!(judged(&side_by_side), Verdict::Ordered, "calls that touch are concurrent");
 }
 
 #[test]
-fn reads_beside_three_writes_may_see_them_in_any_order_but_not_go_back() {
+fn reads_see_concurrent_writes_in_any_order_without_reverting() {
     use Act::{Read, Write};
     let writes = [
         call(Write(1), 0, 20),
@@ -80,11 +80,11 @@ fn reads_beside_three_writes_may_see_them_in_any_order_but_not_go_back() {
     };
     assert_eq!(judged(&reads([3, 2, 1])), Verdict::Ordered);
     assert_eq!(judged(&reads([1, 2, 3])), Verdict::Ordered);
-    assert_eq!(judged(&reads([1, 2, 1])), Verdict::NoOrder, "written once");
+    assert_eq!(judged(&reads([1, 2, 1])), Verdict::NoOrder, "each value is written only once");
 }
 
 #[test]
-fn an_unknown_outcome_may_come_at_any_time_or_never_but_not_twice_and_not_before_its_call() {
+fn unknown_outcome_takes_effect_at_most_once_after_invocation() {
     use Act::{Read, Write};
     let never = [unknown(Write(1), 0), call(Read(0), 90, 91)];
     assert_eq!(judged(&never), Verdict::Ordered);
@@ -108,17 +108,18 @@ fn an_unknown_outcome_may_come_at_any_time_or_never_but_not_twice_and_not_before
 }
 
 #[test]
-fn a_search_that_meets_its_bound_does_not_decide() {
+fn search_is_inconclusive_at_state_limit() {
     use Act::{Read, Write};
     let mut calls: Vec<_> = (1..=12).map(|value| call(Write(value), 0, 100)).collect();
     calls.push(call(Read(99), 0, 100));
     assert_eq!(order(&Register, &calls, 1_000), Verdict::NotDecided);
-    // Sets of 12 writes with the last one among them, and the set of none: 12 * 2^11 + 1 states.
+    // Each nonempty subset of the 12 writes with a choice of last write, plus the empty set: 12 *
+    // 2^11 + 1 states.
     assert_eq!(order(&Register, &calls, 24_577), Verdict::NoOrder);
     assert_eq!(order(&Register, &calls, 24_576), Verdict::NotDecided);
 }
 
-/// Whether some order holds, by trying each: a call that is left out may be so only without a return.
+/// Decides linearizability by trying every order. Only calls that never returned may be omitted.
 fn any_order(calls: &[Timed<Act>], done: &mut Vec<usize>, state: u64) -> bool {
     let left = (0..calls.len()).filter(|at| !done.contains(at));
     let left: Vec<usize> = left.collect();
@@ -144,7 +145,7 @@ fn any_order(calls: &[Timed<Act>], done: &mut Vec<usize>, state: u64) -> bool {
 }
 
 #[test]
-fn the_search_says_what_trying_every_order_says() {
+fn search_agrees_with_brute_force() {
     let random = Random::from_seed(5);
     let mut counts = [0, 0];
     for _ in 0..3_000 {
@@ -175,7 +176,7 @@ fn the_search_says_what_trying_every_order_says() {
 }
 
 #[test]
-fn what_is_needed_to_have_no_order_is_found_and_nothing_else() {
+fn minimization_keeps_only_necessary_calls() {
     use Act::{Read, Write};
     let calls = [
         call(Write(5), 0, 1),
@@ -194,11 +195,11 @@ fn what_is_needed_to_have_no_order_is_found_and_nothing_else() {
         Act::Read(_) => None,
     };
     let needed = cannot_be_ordered(&Register, &calls, STATES_MAX, soften);
-    // 5 was written, then 6, and a read saw 5 again; what the other reads saw is not needed.
+    // The writes of 5 and 6 and the later read of 5 are enough. The other reads are not needed.
     assert_eq!(needed, [0, 2, 4]);
     assert_eq!(
         cannot_be_ordered(&Register, &calls[..4], STATES_MAX, soften),
         [0; 0],
-        "these have an order"
+        "this prefix is linearizable"
     );
 }

@@ -1,7 +1,8 @@
-//! The lists of open conversations that supervisors read, as far as each says something about one conversation.
-//! Promise: a list without a conversation counts only where it is whole and shows another one of the same cell: an edge that
-//! has not heard of a cell yet cannot name it as silent.
-//! Not here: judging what they say (`conversation`).
+//! Extracts per-conversation observations from supervisors' lists of open conversations.
+//!
+//! A conversation counts as absent only if the list is complete and includes another conversation
+//! from the same cell. An edge that does not know about a cell yet cannot report it as missing. The
+//! observations are checked in `conversation`.
 
 use std::collections::BTreeMap;
 
@@ -9,38 +10,38 @@ use serde_json::Value;
 
 use super::history::{Call, Outcome};
 
-/// One list.
+/// One successful list call.
 struct List<'h> {
     call: &'h Call,
-    /// It names all conversations that are open.
+    /// True if the response claims to include every open conversation.
     is_whole: bool,
 }
 
-/// All lists of a history.
+/// An index of all conversation lists in a history.
 #[derive(Default)]
 pub(super) struct Lists<'h> {
-    /// In the order in which they were asked for.
+    /// The lists in invocation order.
     lists: Vec<List<'h>>,
-    /// By conversation, the lists that show it.
+    /// For each conversation, the lists that include it.
     showing: BTreeMap<&'h str, Vec<(&'h Call, Shown)>>,
 }
 
-/// What a list says of a conversation.
+/// What one list reports about one conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shown {
-    /// It has not left its cell yet, and whether it has ended; in an epoch.
+    /// The conversation is still in the cell's state, with this ended flag and owner epoch.
     Listed { ended: bool, epoch: Option<u64> },
-    /// It has ended, or was not there yet.
+    /// The conversation has ended or did not exist yet.
     Absent,
 }
 
-/// The cell of a conversation, as its id begins.
+/// Returns the cell prefix of a conversation ID.
 fn cell_of(conversation: &str) -> &str {
     conversation.split('-').next().unwrap_or_default()
 }
 
 impl<'h> Lists<'h> {
-    /// Those of a history.
+    /// Indexes the successful list calls in `calls`.
     pub(super) fn of(calls: &'h [Call]) -> Self {
         let mut found = Self::default();
         let lists = calls.iter().filter(|call| call.op == "list");
@@ -65,8 +66,8 @@ impl<'h> Lists<'h> {
         found
     }
 
-    /// What they say of a conversation whose other calls are given. Of the lists without it the first one after the
-    /// end of each of these calls will do.
+    /// Returns the observations of `conversation`, whose other calls are `calls`. Among lists that
+    /// omit it, only the first after each call is included.
     pub(super) fn about(&self, conversation: &str, calls: &[&Call]) -> Vec<(&'h Call, Shown)> {
         let mut said = self.showing.get(conversation).cloned().unwrap_or_default();
         let came_back = |call: &&Call| call.return_ns.unwrap_or(call.call_ns);

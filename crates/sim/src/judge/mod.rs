@@ -1,7 +1,9 @@
-//! The judge of a run: what all replicas and all clients say, held against what was promised.
-//! Promise: a violation names its rule, its subject and the last things that were seen of it; nothing that is
-//! judged knows of it.
-//! Not here: the rules inside one cell's state (`domain::cell::invariants`, played by `node::Prover`).
+//! The checker: collects observations from all replicas and clients and verifies the system's
+//! invariants.
+//!
+//! Each violation report names the invariant, its subject and the recent events that involved the
+//! subject. The code under test is unaware of the checker. Invariants within one cell are defined
+//! in `domain::cell::invariants` and evaluated by `node::Verifier`.
 
 pub mod conversation;
 #[cfg(test)]
@@ -38,26 +40,27 @@ use promises::Promises;
 use replicas::Replicas;
 pub use witness::Witness;
 
-/// Violations that are kept: the first one counts, the others may say more about it.
+/// Maximum number of violations kept. The first is the important one, and later ones may add
+/// context.
 const VIOLATIONS_MAX: usize = 16;
-/// The last things done to the cluster that the first one is told with.
+/// Number of recent cluster events, such as faults, attached to the first violation.
 const DEEDS_MAX: usize = 12;
 
-/// Something that was promised and does not hold.
+/// A report of a violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The rule.
+    /// The name of the invariant.
     pub rule: &'static str,
-    /// The conversation, agent, entry or node that it is about.
+    /// The conversation, agent, log entry or node concerned.
     pub subject: String,
-    /// What was seen.
+    /// A description of what was observed.
     pub seen: String,
-    /// The last things that touched the subject.
+    /// Recent events that involved the subject, one per line.
     pub before: Vec<String>,
 }
 
 impl Violation {
-    /// A violation of which nothing more is known.
+    /// Creates a report with no context lines.
     pub fn new(rule: &'static str, subject: impl Into<String>, seen: impl Into<String>) -> Self {
         Self {
             rule,
@@ -71,7 +74,7 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "violation: {}", self.rule)?;
-        writeln!(f, "  of {}: {}", self.subject, self.seen)?;
+        writeln!(f, "  {}: {}", self.subject, self.seen)?;
         for line in &self.before {
             writeln!(f, "    {line}")?;
         }
@@ -79,23 +82,23 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The judge; clones share it.
+/// A handle to the checker of one run. Clones share the same state.
 #[derive(Clone)]
 pub struct Judge {
     shared: Arc<Shared>,
 }
 
-/// What the judge's clock follows.
+/// The checker's time source.
 enum Clock {
-    /// The world, which sets it.
+    /// Simulated time in microseconds, set by the simulation driver.
     World(AtomicU64),
-    /// The machine's monotonic clock, from a moment on.
+    /// Real monotonic time since the given instant.
     Machine(Instant),
 }
 
 struct Shared {
     clock: Clock,
-    /// Processes that had a witness.
+    /// Number of node processes observed so far.
     lives: AtomicU64,
     groups: Mutex<Groups>,
     replicas: Mutex<Replicas>,
@@ -107,12 +110,12 @@ struct Shared {
 }
 
 impl Judge {
-    /// A judge who has seen nothing, in a world that sets the clock.
+    /// Creates a checker that runs on simulated time.
     pub fn new(trace: Trace) -> Self {
         Self::with(Clock::World(AtomicU64::new(0)), trace)
     }
 
-    /// A judge who has seen nothing, of clients on a real machine: time begins now.
+    /// Creates a checker for a real cluster. Its clock starts now and follows real time.
     pub fn of_machine() -> Self {
         Self::with(Clock::Machine(Instant::now()), Trace::default())
     }
@@ -133,14 +136,14 @@ impl Judge {
         }
     }
 
-    /// Moves the judge's clock, which all clients share; that of a real machine moves by itself.
+    /// Sets the simulated time that all clients share. Has no effect on a real-time checker.
     pub fn set_now_us(&self, now_us: u64) {
         if let Clock::World(world) = &self.shared.clock {
             world.store(now_us, Ordering::Relaxed);
         }
     }
 
-    /// Microseconds since the world began.
+    /// Returns the time since the start of the run, in microseconds.
     pub fn now_us(&self) -> u64 {
         match &self.shared.clock {
             Clock::World(world) => world.load(Ordering::Relaxed),
@@ -148,18 +151,18 @@ impl Judge {
         }
     }
 
-    /// A witness of one node, in one life of its process.
+    /// Creates an observer for a newly started process of `node`.
     pub fn witness(&self, node: usize) -> Witness {
         let life = self.shared.lives.fetch_add(1, Ordering::Relaxed);
         Witness::new(self.clone(), node, life)
     }
 
-    /// The logs and disks of the nodes.
+    /// Calls `f` with the registry of node logs and disks.
     pub fn replicas<T>(&self, look: impl FnOnce(&mut Replicas) -> T) -> T {
         look(&mut self.shared.replicas.lock())
     }
 
-    /// Looks at the files of every node.
+    /// Checks that the disk usage of every node is within bounds.
     pub fn check_files(&self, nodes: usize) {
         for node in 0..nodes {
             let found = self.replicas(|replicas| replicas.check_files(node));
@@ -169,27 +172,28 @@ impl Judge {
         }
     }
 
-    /// What is known of the groups.
+    /// Calls `f` with the Raft group checker.
     pub fn groups<T>(&self, look: impl FnOnce(&mut Groups) -> T) -> T {
         look(&mut self.shared.groups.lock())
     }
 
-    /// What was promised to clients.
+    /// Calls `f` with the checker for client-visible guarantees.
     pub fn promises<T>(&self, look: impl FnOnce(&mut Promises) -> T) -> T {
         look(&mut self.shared.promises.lock())
     }
 
-    /// What clients did.
+    /// Calls `f` with the history of client calls.
     pub fn history<T>(&self, look: impl FnOnce(&mut History) -> T) -> T {
         look(&mut self.shared.history.lock())
     }
 
-    /// Notes something for the trace.
+    /// Adds a line to the trace.
     pub fn note(&self, what: impl FnOnce() -> String) {
         self.shared.trace.note(self.now_us(), what);
     }
 
-    /// Notes what was done to the cluster, as faults and their ends: whoever reads of a violation is told the last of it.
+    /// Traces a cluster event, such as the start or end of a fault. The most recent ones are
+    /// attached to the first violation.
     pub fn did(&self, what: impl FnOnce() -> String) {
         let what = what();
         let line = format!("{:>10.3} s {what}", self.now_us() as f64 / 1e6);
@@ -202,8 +206,8 @@ impl Judge {
         self.note(|| what);
     }
 
-    /// The last things that touched a conversation, an agent or a cell, by its name in a violation: entries, and what clients
-    /// were told.
+    /// Returns recent log entries and client observations for the conversation, agent or group
+    /// named in `subject`.
     pub fn past(&self, subject: &str) -> Vec<String> {
         let words: Vec<&str> = subject.split(' ').collect();
         let after = |word| {
@@ -227,7 +231,7 @@ impl Judge {
         group.map_or_else(Vec::new, |group| recent(&About::Cell, Some(group)))
     }
 
-    /// Keeps a violation, with what touched its subject last.
+    /// Records a violation. If it has no context, attaches the recent events of its subject.
     pub fn accuse(&self, mut violation: Violation) {
         if violation.before.is_empty() {
             violation.before = self.past(&violation.subject);
@@ -247,28 +251,29 @@ impl Judge {
         }
     }
 
-    /// Accuses whoever panics in this process from now on, whether somebody catches it or not.
+    /// Installs a process-wide panic hook that records every panic as a violation, even if the
+    /// panic is caught.
     pub fn hear_panics(&self) {
         let (judge, tell) = (self.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
             tell(panic);
             let place = panic.location().map(ToString::to_string);
-            let said = panic.payload_as_str().unwrap_or("it gave no words");
+            let said = panic.payload_as_str().unwrap_or("(no message)");
             let (rule, seen) = nothing_breaks::panicked(said);
-            // Whoever panicked may hold what is known of the groups: nothing is looked up of the subject.
+            // Skip the context lookup, because the panicking code may hold the lock on the groups.
             judge.keep(Violation::new(rule, place.unwrap_or_default(), seen));
         }));
     }
 
-    /// Keeps what does not hold.
+    /// Records the violation if `result` is an error.
     pub fn check(&self, found: Result<(), Violation>) {
         if let Err(violation) = found {
             self.accuse(violation);
         }
     }
 
-    /// Judges the history by conversation, once the run is over. A run that a violation has ended lacks the calls that
-    /// were under way.
+    /// Checks the history for linearizability at the end of the run. If a violation stopped the run
+    /// early, the history is treated as truncated.
     pub fn conclude(&self) -> Judgement {
         let extent = match self.is_violated() {
             true => Extent::Cut,
@@ -281,12 +286,12 @@ impl Judge {
         judgement
     }
 
-    /// The violations so far.
+    /// Returns the violations recorded so far.
     pub fn violations(&self) -> Vec<Violation> {
         self.shared.violations.lock().clone()
     }
 
-    /// Whether there is one.
+    /// Returns true if any violation has been recorded.
     pub fn is_violated(&self) -> bool {
         !self.shared.violations.lock().is_empty()
     }
@@ -297,23 +302,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_that_somebody_catches_is_a_violation() {
+    fn caught_panic_is_a_violation() {
         let judge = Judge::new(Trace::default());
         judge.hear_panics();
         let caught = std::panic::catch_unwind(|| panic!("out of {}", "order"));
         assert!(caught.is_err());
-        // Other tests of this process may panic meanwhile.
+        // Other tests in this process may panic concurrently.
         let found = judge.violations();
         let ours = found
             .iter()
             .find(|found| found.seen.ends_with("out of order"));
-        let ours = ours.expect("it is kept");
+        let ours = ours.expect("the panic should be recorded");
         assert_eq!(ours.rule, nothing_breaks::RULE);
-        assert!(ours.subject.contains("judge/mod.rs:"), "{ours}");
+        assert!(ours.subject.contains(concat!(file!(), ":")), "{ours}");
     }
 
     #[test]
-    fn a_violation_tells_what_touched_its_conversation_last_whoever_judged_it() {
+    fn violation_includes_recent_events_of_its_conversation() {
         let judge = Judge::new(Trace::default());
         let told = judge.promises(|promises| promises.acknowledged(7, "c1-5", (2, "a")));
         assert_eq!(told, Ok(()));
@@ -322,12 +327,12 @@ mod tests {
         }
         let before = judge.violations().into_iter().map(|found| found.before);
         let before: Vec<Vec<String>> = before.collect();
-        assert!(before[0][0].ends_with("a acknowledged at 2"), "{before:?}");
+        assert!(before[0][0].ends_with("a acknowledged at sequence 2"), "{before:?}");
         assert!(before[1..].iter().all(Vec::is_empty), "{before:?}");
     }
 
     #[test]
-    fn the_first_violation_is_told_with_what_was_done_to_the_cluster_last() {
+    fn first_violation_includes_recent_cluster_events() {
         let judge = Judge::new(Trace::default());
         (0..=DEEDS_MAX).for_each(|number| judge.did(|| format!("fault {number}")));
         for seen in ["it is broken", "and more is"] {

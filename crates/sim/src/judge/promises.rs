@@ -1,6 +1,8 @@
-//! What clients were promised about conversations: acknowledged messages, answers to request ids, what they read.
-//! Promise: checked with each acknowledgement, refusal and read as it comes, and once more at the end.
-//! Not here: what replicas have (`groups`).
+//! Checks the guarantees made to clients: durable acknowledgments, idempotent requests and
+//! consistent reads.
+//!
+//! Each acknowledgment, refusal and read is checked as it happens, and every conversation is read
+//! again at the end of the run. Replica state is checked in `groups`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,22 +14,23 @@ use crate::invariants::{
     Breach, acknowledged_present, answered_once, reads_advance, refusal_final, same_transcripts,
 };
 
-/// The last things that are remembered of a conversation.
+/// Number of recent events kept per conversation for violation reports.
 const EVENTS_MAX: usize = 12;
-/// Conversations that readers choose from: about as many as are open at a time, so that they read beside writers.
+/// Number of recent conversations that readers choose from. This is roughly the number open at
+/// once, so reads overlap with writes.
 const RECENT_MAX: usize = 12;
 
-/// All conversations.
+/// Tracks and checks client observations for all conversations.
 #[derive(Debug, Default)]
 pub struct Promises {
     conversations: BTreeMap<String, Promised>,
-    /// Those that somebody was told of last.
+    /// The most recently discovered conversations, oldest first.
     recent: VecDeque<String>,
-    /// The one of the last acknowledgement in each cell.
+    /// For each cell, the conversation with the most recent acknowledgment.
     latest: BTreeMap<String, String>,
-    /// What clients said of customers.
+    /// The customer attributes that clients have sent.
     pub known: Known,
-    /// Messages of which a site that was cut off has said that it stored them, by id.
+    /// IDs of the messages that an isolated site reported as spooled.
     pub stored: BTreeSet<String>,
 }
 
@@ -53,7 +56,7 @@ impl Promised {
         }
     }
 
-    /// A message stands at a place, by anybody's word.
+    /// Checks and records an observation of message `id` at `sequence`.
     fn place(&mut self, subject: &str, place: u64, id: &str) -> Result<(), Violation> {
         let facts = &self.facts;
         let judged = same_transcripts::check(facts, place, id)
@@ -78,23 +81,23 @@ impl Promises {
             .or_default()
     }
 
-    /// One of the conversations that somebody was told of last, as a draw has it.
+    /// Picks one of the most recently discovered conversations, using the random value `draw`.
     pub fn recent(&self, draw: u64) -> Option<String> {
         let at = draw % self.recent.len().max(1) as u64;
         self.recent.get(at as usize).cloned()
     }
 
-    /// The conversation in which a message was acknowledged last, in the nth of the cells in which one was; the first cell
-    /// follows the last one.
+    /// Returns the most recently acknowledged conversation of the `nth` cell that has one. `nth`
+    /// wraps around.
     pub fn latest(&self, nth: usize) -> Option<String> {
         let cells = self.latest.len().max(1);
         self.latest.values().nth(nth % cells).cloned()
     }
 
-    /// A message was acknowledged at a place.
+    /// Records that message `id` was acknowledged at `sequence`.
     ///
     /// # Errors
-    /// When it contradicts what anybody was told before.
+    /// Fails if that contradicts an earlier observation.
     pub fn acknowledged(
         &mut self,
         now_us: u64,
@@ -105,16 +108,16 @@ impl Promises {
         let latest = (cell.to_owned(), conversation.to_owned());
         self.latest.extend([latest]);
         let promised = self.of(conversation);
-        promised.tell(now_us, || format!("{id} acknowledged at {place}"));
+        promised.tell(now_us, || format!("{id} acknowledged at sequence {place}"));
         let told = promised.facts.acknowledged.entry(id.to_owned());
         told.or_insert(now_us);
         promised.place(conversation, place, id)
     }
 
-    /// A message was refused for good: it must never appear.
+    /// Records that message `id` was definitively refused and must never appear.
     ///
     /// # Errors
-    /// When it has.
+    /// Fails if the message has already been observed.
     pub fn refused(
         &mut self,
         now_us: u64,
@@ -130,19 +133,20 @@ impl Promises {
         Ok(())
     }
 
-    /// A message was seen in a stream, at a place.
+    /// Records that a stream delivered message `id` at `sequence`.
     ///
     /// # Errors
-    /// When it contradicts what anybody was told before.
+    /// Fails if that contradicts an earlier observation.
     pub fn seen(&mut self, conversation: &str, (place, id): (u64, &str)) -> Result<(), Violation> {
         self.of(conversation).place(conversation, place, id)
     }
 
-    /// A whole transcript was read between two moments: its last place, and the messages in it.
+    /// Records a full transcript read, given its start and return times, its last sequence number
+    /// and its messages.
     ///
     /// # Errors
-    /// When a message is missing that was acknowledged before the read began, or that an earlier read saw; when one
-    /// stands elsewhere.
+    /// Fails if the read misses a message that was acknowledged or read before it started, or if a
+    /// message has a different sequence number than before.
     pub fn read(
         &mut self,
         (called_us, now_us): (u64, u64),
@@ -153,7 +157,7 @@ impl Promises {
         let promised = self.of(conversation);
         promised.tell(now_us, || {
             format!(
-                "read up to {last}, asked at {:.3} s",
+                "read up to sequence {last}, started at {:.3} s",
                 called_us as f64 / 1e6
             )
         });
@@ -167,12 +171,12 @@ impl Promises {
         Ok(())
     }
 
-    /// Something that touched a conversation, for whoever reads of a violation.
+    /// Adds an event to the conversation's context for violation reports.
     pub fn tell(&mut self, now_us: u64, conversation: &str, what: impl FnOnce() -> String) {
         self.of(conversation).tell(now_us, what);
     }
 
-    /// The last things that clients were told of a conversation, oldest first.
+    /// Returns the recent client events of a conversation, oldest first.
     pub fn events(&self, conversation: &str) -> Vec<String> {
         let promised = self.conversations.get(conversation);
         promised.map_or_else(Vec::new, |promised| {
@@ -180,12 +184,12 @@ impl Promises {
         })
     }
 
-    /// Every conversation that anybody was told of.
+    /// Returns the ID of every conversation that a client has observed.
     pub fn conversations(&self) -> Vec<String> {
         self.conversations.keys().cloned().collect()
     }
 
-    /// Messages that were acknowledged.
+    /// Returns the number of acknowledged messages.
     pub fn messages(&self) -> usize {
         self.conversations
             .values()
@@ -206,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_conversation_of_a_cell_is_that_of_its_last_acknowledgement() {
+    fn latest_conversation_follows_last_acknowledgment_per_cell() {
         let mut promises = Promises::default();
         assert_eq!(promises.latest(0), None);
         promises.acknowledged(1, "c1-1", (2, "a")).unwrap();
@@ -220,37 +224,37 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_acknowledged_message_is_found() {
+    fn detects_lost_acknowledged_message() {
         let mut promises = Promises::default();
         promises.acknowledged(10, "c", (2, "a")).unwrap();
         assert_eq!(
             promises.read((5, 20), "c", 1, &[]),
             Ok(()),
-            "asked before the acknowledgement"
+            "the read started before the acknowledgment"
         );
         let found = promises.read((11, 20), "c", 1, &[]).unwrap_err();
-        assert_eq!(found.rule, "an acknowledged message is never absent");
+        assert_eq!(found.rule, "acknowledged messages are never lost");
         assert!(
             found
                 .before
                 .iter()
-                .any(|line| line.contains("a acknowledged at 2"))
+                .any(|line| line.contains("a acknowledged at sequence 2"))
         );
     }
 
     #[test]
-    fn two_messages_at_a_place_and_one_at_two_places_are_found() {
+    fn detects_conflicting_sequence_numbers() {
         let mut promises = Promises::default();
         promises.acknowledged(1, "c", (2, "a")).unwrap();
         promises.acknowledged(2, "c", (2, "a")).unwrap();
         let same_place = promises.acknowledged(3, "c", (2, "b")).unwrap_err();
-        assert_eq!(same_place.rule, "transcripts are the same for everybody");
+        assert_eq!(same_place.rule, "all clients see the same transcript");
         let same_id = promises.seen("c", (5, "a")).unwrap_err();
-        assert_eq!(same_id.rule, "a request id is answered once");
+        assert_eq!(same_id.rule, "requests are idempotent");
     }
 
     #[test]
-    fn a_refused_message_that_appears_is_found_in_either_order() {
+    fn detects_refused_message_in_either_order() {
         let mut promises = Promises::default();
         promises.refused(1, "c", "a", "CLOSED").unwrap();
         assert_eq!(
@@ -265,17 +269,17 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_runs_back_is_found() {
+    fn detects_non_monotonic_read() {
         let mut promises = Promises::default();
         promises.read((1, 2), "c", 5, &seen(&[(2, "a")])).unwrap();
         assert_eq!(
             promises.read((1, 3), "c", 4, &seen(&[(2, "a")])),
             Ok(()),
-            "side by side"
+            "the reads are concurrent"
         );
         let found = promises
             .read((4, 5), "c", 4, &seen(&[(2, "a")]))
             .unwrap_err();
-        assert_eq!(found.rule, "reads never run back");
+        assert_eq!(found.rule, "reads are monotonic");
     }
 }

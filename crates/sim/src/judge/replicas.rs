@@ -1,13 +1,14 @@
-//! The logs and disks of all nodes, for what must be on a quorum, and what must be bounded.
-//! Promise: a process that has ended is known by what its disk had then; nothing is held of it.
-//! Not here: judging (`invariants`).
+//! Gives the checker access to every node's log and disk, for the durability and disk usage checks.
+//!
+//! When a process ends, only its last synced and archived indexes are kept, and all handles to it
+//! are dropped. The invariants themselves are in `invariants`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use domain::ids::CellId;
 use node::Inside;
-use node::config::LimitsConfig;
+use node::config::RaftConfig;
 use runtime::memory::MemoryDisk;
 use store::Kept;
 
@@ -16,7 +17,7 @@ use crate::invariants::files_bounded::{self, Bounds, Held, Limits};
 use crate::invariants::gives_up;
 use crate::invariants::ids_unique::Ids;
 
-/// One running process.
+/// Handles to one running node process.
 struct Replica {
     id: u64,
     inside: Inside,
@@ -24,22 +25,22 @@ struct Replica {
     segment_bytes: u64,
 }
 
-/// All nodes.
+/// The running processes of all nodes, and what stopped nodes left on disk.
 #[derive(Default)]
 pub struct Replicas {
     running: BTreeMap<usize, Replica>,
-    /// By node id and group, the last entry that was on the disk when the last process ended.
+    /// The last synced index of each stopped node, keyed by node ID and group.
     ended: BTreeMap<(u64, u32), u64>,
-    /// By node id and cell, the last entry up to which any process of the node had archived everything.
+    /// The highest index that each node has ever fully archived, keyed by node ID and cell.
     archived: BTreeMap<(u64, u32), u64>,
     ids: Ids,
 }
 
 impl Replicas {
-    /// A process of a node runs.
+    /// Registers a newly started process of `node`.
     ///
     /// # Errors
-    /// When it runs under an id whose disk is gone.
+    /// Fails if its node ID belonged to a lost disk.
     pub fn starts(
         &mut self,
         node: usize,
@@ -61,12 +62,12 @@ impl Replicas {
         Ok(())
     }
 
-    /// The disk of a node is gone, and all that it held.
+    /// Records that `node` lost its disk.
     pub fn lost_disk(&mut self, node: usize) {
         self.ids.lost_disk(node);
     }
 
-    /// It ends now.
+    /// Unregisters the process of `node` and records how much of each log it had synced.
     pub fn ends(&mut self, node: usize) {
         let Some(replica) = self.running.remove(&node) else {
             return;
@@ -80,7 +81,8 @@ impl Replicas {
         }
     }
 
-    /// Those of some voters that have an entry on their disks, with the chain that the leader's log has there.
+    /// Returns the `voters` that have synced entry `index` with the same chain hash as the leader's
+    /// log.
     pub fn holders(&self, leader: usize, group: u32, index: u64, voters: &[u64]) -> Vec<u64> {
         let leading = self.running.get(&leader);
         let chain = leading.and_then(|leading| match leading.inside.kept(group, index) {
@@ -91,14 +93,15 @@ impl Replicas {
             let running = self.running.values().find(|replica| replica.id == *id);
             match running {
                 Some(replica) => replica.has(group, index, chain),
-                // It had this and more when it ended: what others committed since was not cut off there.
+                // A stopped voter counts if it had synced this index, because committed entries are
+                // never truncated.
                 None => self.ended.get(&(*id, group)).is_some_and(|at| index <= *at),
             }
         };
         voters.iter().copied().filter(has).collect()
     }
 
-    /// How many nodes have ever had in their archives what was sealed in a cell up to an entry.
+    /// Counts the nodes that have ever archived everything sealed in `cell` up to entry `upto`.
     pub fn archived(&mut self, cell: u32, upto: u64) -> usize {
         for replica in self.running.values() {
             replica.note_archived(&mut self.archived);
@@ -109,26 +112,27 @@ impl Replicas {
             .count()
     }
 
-    /// Whether the log of each group of a node holds no more than it must; for a cluster that nothing disturbs.
+    /// Checks that every group's log on `node` is compacted. Only meaningful while no faults are
+    /// active.
     ///
     /// # Errors
-    /// When one does.
-    pub fn check_logs(&self, node: usize, limits: &LimitsConfig) -> Found {
+    /// Fails if a log exceeds its bounds.
+    pub fn check_logs(&self, node: usize, config: &RaftConfig) -> Found {
         let Some(replica) = self.running.get(&node) else {
             return Ok(());
         };
         let sizes = replica.disk.sizes().into_iter();
         let snapshots = sizes.filter(|(path, _)| path.extension().is_some_and(|end| end == "snap"));
         let bounds = Bounds {
-            keep_entries: u64::from(limits.keep_entries),
-            snapshot_log_bytes: u64::from(limits.snapshot_log_mib) << 20,
+            keep_entries: u64::from(config.trailing_entries),
+            snapshot_log_bytes: u64::from(config.snapshot_threshold_mib) << 20,
             snapshot_bytes: snapshots.map(|(_, bytes)| bytes).max().unwrap_or(0),
         };
         let mut groups = replica.inside.groups().into_iter();
         groups.try_for_each(|group| files_bounded::check_group(bounds, replica.held(group)))
     }
 
-    /// Whether the disk of a node is full, or is about to be.
+    /// Returns true if the node's disk is full or nearly full because of a fault.
     pub fn lacks_room(&self, node: usize) -> bool {
         let mut is_bounded = false;
         if let Some(replica) = self.running.get(&node) {
@@ -137,10 +141,10 @@ impl Replicas {
         is_bounded
     }
 
-    /// Whether the log of a node takes what it is given.
+    /// Checks that the node's log still accepts writes.
     ///
     /// # Errors
-    /// When it has failed, and its disk has not.
+    /// Fails if the log has failed although the disk is healthy.
     pub fn check_log(&self, node: usize) -> Found {
         let Some(replica) = self.running.get(&node) else {
             return Ok(());
@@ -151,10 +155,10 @@ impl Replicas {
         }
     }
 
-    /// Whether the files of a node are within their bounds.
+    /// Checks the size of the node's log and the number of its snapshots.
     ///
     /// # Errors
-    /// When they are not.
+    /// Fails if either exceeds its bound.
     pub fn check_files(&self, node: usize) -> Found {
         let Some(replica) = self.running.get(&node) else {
             return Ok(());
@@ -190,7 +194,8 @@ impl Replica {
         }
     }
 
-    /// Whether a power cut now would leave the entry, with this chain where one is asked for.
+    /// Returns true if the entry would survive a power cut now and, when `expected` is set, has
+    /// that chain hash.
     fn has(&self, group: u32, index: u64, asked: Option<[u8; 16]>) -> bool {
         match self.inside.kept(group, index) {
             Kept::Missing => false,

@@ -1,6 +1,6 @@
-//! What one node's replicas have, told to the judge as it comes.
-//! Promise: every entry that the node has applied is told once in each life of its process, in order.
-//! Not here: judging (`groups`).
+//! Polls the replicas of one node and reports their state to the checker.
+//!
+//! Each process reports every entry that it applies once, in order. The checks are in `groups`.
 
 use std::collections::BTreeMap;
 
@@ -15,44 +15,44 @@ use crate::invariants::election_safety::Life;
 use crate::invariants::leavers_known::{Leavers, Seen};
 use crate::invariants::{Found, archives_hold, replica_goes_on};
 
-/// Bytes of entries that are looked at together.
+/// Maximum bytes of log entries read in one batch.
 const LOOK_BYTES: usize = 1 << 20;
 
-/// A witness of one process.
+/// Observes one node process on behalf of the checker.
 pub struct Witness {
     judge: Judge,
     node: usize,
-    /// The number of the process among all.
+    /// Process number, unique across all nodes in the simulation.
     life: u64,
-    /// The next entry of each group.
+    /// The next index to report for each group.
     next: BTreeMap<u32, u64>,
-    /// What has left each cell: the beginning of the last range and how many are in it.
+    /// The latest evicted range of each cell, as (start index, conversation count).
     left: BTreeMap<u32, (u64, u64)>,
-    /// How far each replica was at the last look.
+    /// The progress of each replica at the previous poll.
     stood: BTreeMap<u32, Stands>,
-    /// The last term of each group for which its log was judged as that of a leader.
+    /// For each group, the last term in which this node was checked for leader completeness.
     elected: BTreeMap<u32, u64>,
-    /// Of each group whose entries here have begun behind one that the judge lacked.
+    /// Per group, the wait for an entry that this node purged before the checker saw it.
     put_off: BTreeMap<u32, PutOff>,
-    /// How often it has looked.
+    /// Number of polls so far.
     looks: u64,
-    /// At which look the whole state of each group was last compared, and how far it had applied then.
+    /// For each group, the poll number and applied index of the last full-state comparison.
     compared: BTreeMap<u32, (u64, u64)>,
-    /// What the leader of each cell knows of customers who left, and when that was last looked at, in seconds.
+    /// For each cell, the time of the last disconnect check in seconds, and its tracker.
     leavers: BTreeMap<u32, (u64, Leavers)>,
 }
 
-/// How far a replica is: while none of this changes, it has nothing new for the judge.
+/// A summary of a replica's progress. While it is unchanged, there is nothing new to check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stands {
-    /// The term for which it was elected.
+    /// The term in which this replica was elected, if it considers itself the leader.
     elected: Option<u64>,
-    /// The term in which it leads, confirmed by a quorum.
+    /// The term in which this replica leads, once a quorum has confirmed it.
     leads: Option<u64>,
     last_log: u64,
     committed: u64,
     applied: u64,
-    /// The entry that its state holds for, and the machine chain there.
+    /// The state machine's index and its state hash at that index.
     state: Option<(u64, [u8; 16])>,
 }
 
@@ -70,21 +70,23 @@ impl Stands {
     }
 }
 
-/// The whole state of a replica is compared once in about so many looks, and first when its process has begun.
+/// Approximate number of polls between full-state comparisons. The first comparison happens right
+/// after startup.
 const COMPARE_LOOKS: u64 = 500;
 
-/// A node may apply an entry and purge it between two looks. For so many looks, a minute by day, others have time to show it.
+/// Number of polls to wait for another node to report an entry that this node applied and purged
+/// between two polls. This is one minute at the normal poll interval.
 const PUT_OFF_LOOKS: u64 = 3_000;
 
-/// Entries that are not told yet, since an earlier one is missing.
+/// Holds back a node's entries while an earlier entry has not been reported by any node.
 #[derive(Debug, Default)]
 struct PutOff {
-    /// That one, and the look at which it was first missed.
+    /// The missing index and the poll at which it was first missed.
     missed: Option<(u64, u64)>,
 }
 
 impl PutOff {
-    /// Whether others still have time to show the entry `due`.
+    /// Returns true if other nodes still have time to report entry `due`.
     fn lasts(&mut self, due: u64, look: u64) -> bool {
         let known = self.missed.filter(|(missed, _)| *missed == due);
         let (_, since) = *self.missed.insert(known.unwrap_or((due, look)));
@@ -109,8 +111,8 @@ impl Witness {
         }
     }
 
-    /// Tells what the node has by now. Most looks find nothing new: what costs more than numbers is asked for when these
-    /// have changed.
+    /// Reports the node's current state to the checker. Most polls find nothing new, so expensive
+    /// checks run only when a replica's progress has changed.
     pub async fn look(&mut self, inside: &Inside) {
         self.looks += 1;
         let log = self.judge.replicas(|known| known.check_log(self.node));
@@ -139,13 +141,14 @@ impl Witness {
         self.judge.check(found);
     }
 
-    /// Whether a replica shows what it did not show at the last look, or has entries that could not be read then.
+    /// Returns true if the replica has progressed since the last poll or still has unreported
+    /// entries.
     fn is_news(&mut self, group: u32, stands: Stands) -> bool {
         let next = self.next.get(&group).copied().unwrap_or(0);
         self.stood.insert(group, stands) != Some(stands) || next <= stands.applied
     }
 
-    /// Tells what is new of a replica.
+    /// Reports a replica's new leadership, entries and state hash.
     async fn news(
         &mut self,
         inside: &Inside,
@@ -172,18 +175,20 @@ impl Witness {
                 .groups(|groups| groups.state(node, group, index, chain));
             self.judge.check(same);
         }
-        // While members change, the voters are those before and after together: what left is judged once one set votes.
+        // During joint consensus, the voter list combines the old and new sets. Check evictions
+        // only once there is a single set.
         if !status.is_joint {
             self.left(inside, group, status.voters.len());
         }
     }
 
-    /// Somebody was elected: with everything that was applied before. Once it is confirmed it has written over what it lacked.
+    /// Checks leader completeness once per term. This runs at election time, because a confirmed
+    /// leader has already overwritten any entries that it lacked.
     async fn elected(&mut self, inside: &Inside, group: u32, (term, last): (u64, u64)) {
         if self.elected.get(&group) == Some(&term) {
             return;
         }
-        // What cannot be read now is looked at with the next news.
+        // If the log cannot be read now, retry at the next change.
         let Some(had) = had_before(inside, group, (term, last)).await else {
             return;
         };
@@ -194,7 +199,7 @@ impl Witness {
         self.judge.check(complete);
     }
 
-    /// Somebody leads: one process in a term.
+    /// Checks that this process is the only leader in `term`.
     fn leads(&self, group: u32, term: u64) {
         let life = Life {
             node: self.node,
@@ -204,7 +209,7 @@ impl Witness {
         self.judge.check(alone);
     }
 
-    /// What a leader calls committed, against the disks of the voters.
+    /// Checks the leader's commit index against the voters' disks.
     fn quorum(&self, group: u32, term: u64, status: &GroupStatus) {
         let said = Said {
             term,
@@ -226,7 +231,7 @@ impl Witness {
     async fn entries(&mut self, inside: &Inside, group: u32, applied: u64) {
         let next = self.next.entry(group).or_default();
         while *next <= applied {
-            // A log that has failed tells nothing more; the node gives up by itself.
+            // A failed log cannot be read. The node handles that failure itself.
             let Ok(found) = inside.entries(group, *next, applied + 1, LOOK_BYTES).await else {
                 return;
             };
@@ -258,8 +263,8 @@ impl Witness {
         }
     }
 
-    /// Compares the whole state of a group where that is due and the judge stands at the same entry. One that has applied
-    /// nothing since is the state that was compared.
+    /// Compares the group's full state with the replayed state, if a comparison is due and both are
+    /// at the same index. Skips a replica that has applied nothing since the last comparison.
     fn whole(&mut self, inside: &Inside, group: u32, applied: u64) {
         let last = self.compared.get(&group);
         if last.is_some_and(|(look, upto)| self.looks < look + COMPARE_LOOKS || *upto == applied) {
@@ -282,7 +287,8 @@ impl Witness {
         }
     }
 
-    /// Once a second, whom a leader believes to be there, against the streams that it has.
+    /// Once per second, compares the customers that a leader considers connected with its open
+    /// streams.
     fn leavers(&mut self, inside: &Inside, group: u32) {
         let now_s = self.judge.now_us() / 1_000_000;
         let (looked_s, leavers) = self.leavers.entry(group).or_default();
@@ -295,7 +301,8 @@ impl Witness {
         };
         let status = inside.status(group).filter(|status| status.quorum_ok);
         let Some(status) = status else {
-            // A leader that has no quorum for now is looked at as soon as it has one.
+            // The leader has no quorum, so check again at the next poll instead of waiting a
+            // second.
             *looked_s = before_s;
             return;
         };
@@ -312,7 +319,7 @@ impl Witness {
         }
     }
 
-    /// What has left the state since the last look, against the archives.
+    /// Checks that conversations evicted since the last poll are archived on a quorum.
     fn left(&mut self, inside: &Inside, group: u32, voters: usize) {
         let last = inside.with_cell(CellId(group), |cell, _| {
             cell.state().meta().archive.ranges.last().cloned()
@@ -332,7 +339,7 @@ impl Witness {
         }
     }
 
-    /// A replica that has halted is found, however far it is.
+    /// Reports a halted replica, regardless of its progress.
     fn goes_on(&self, inside: &Inside, group: u32) {
         let halt = inside.halted(CellId(group));
         let halted = halt.as_ref().map(|halt| (halt.index, &*halt.reason));
@@ -343,8 +350,9 @@ impl Witness {
     }
 }
 
-/// The last entry that a leader's log had before the first one of its term; none where it cannot be read any more. What it
-/// has added itself by now says nothing of what it had when it was elected.
+/// Returns the last index in a leader's log from before `term`, or `None` if the log cannot be
+/// read. Entries that the leader appended itself are excluded, because it did not have them when
+/// elected.
 async fn had_before(inside: &Inside, group: u32, (term, last): (u64, u64)) -> Option<u64> {
     let mut index = last;
     while index > inside.purged(group) {
@@ -363,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_entry_that_was_purged_unseen_is_waited_for_from_others_and_none_for_ever() {
+    fn waits_a_bounded_time_for_each_purged_entry() {
         let mut put_off = PutOff::default();
         assert!(put_off.lasts(1_834, 10));
         assert!(put_off.lasts(1_834, 9 + PUT_OFF_LOOKS));

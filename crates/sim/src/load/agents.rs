@@ -1,5 +1,7 @@
-//! Agents: they log in, take most of what they are offered, answer, pass on, hold, say things twice, vanish and come back.
-//! Not here: who writes to them (`customers`).
+//! Simulated agents. They log in, accept most offers, reply, transfer, hold, retry requests,
+//! disconnect and reconnect.
+//!
+//! Their customers are in `customers`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,16 +18,17 @@ use crate::invariants::answered_once;
 use crate::invariants::late_acts_fenced::{self, Act};
 use crate::judge::history::Outcome;
 
-/// How long an agent who has left stays away at most: three times what makes a lease doubtful.
+/// Maximum time that an agent stays offline, in milliseconds. This is three times the timeout after
+/// which an agent becomes suspect.
 const AWAY_MS_MAX: u64 = 45_000;
-/// Where the floor is crowded all agents sit down at multiples of this.
+/// In a crowded run, all agents log in at multiples of this interval.
 const SHIFT: Duration = Duration::from_secs(60);
-/// Each of them does so many times more than a customer there.
+/// In a crowded run, agents act this many times faster than customers.
 const HASTE: u64 = 20;
-/// One in so many offers that are taken, and replies that are stored, is asked for once more.
+/// One in this many successful accepts and replies is sent again with the same request ID.
 const TWICE_ONE_IN: u64 = 8;
 
-/// Sits down again and again.
+/// Runs one agent session after another. Never returns.
 pub(super) async fn run(ctx: Ctx) {
     loop {
         ctx.pause().await;
@@ -33,7 +36,8 @@ pub(super) async fn run(ctx: Ctx) {
     }
 }
 
-/// Sits down when all others do, the first time after whoever was to come has come, and hurries.
+/// Runs an agent in a crowded run. After one interval for the queues to fill, the agent logs in
+/// together with all others and works at a faster pace.
 pub(super) async fn run_in_shifts(ctx: Ctx) {
     let ctx = ctx.in_haste(HASTE);
     sleep(SHIFT).await;
@@ -44,7 +48,7 @@ pub(super) async fn run_in_shifts(ctx: Ctx) {
     }
 }
 
-/// Works at a desk until the end of its session, and stays away for a while.
+/// Runs one agent session to its end, and sometimes stays offline for a while afterward.
 async fn sit_down(ctx: &Ctx) {
     let login = DeskLogin {
         agent: ctx.name.clone(),
@@ -56,20 +60,20 @@ async fn sit_down(ctx: &Ctx) {
     let desk = ctx.client.agent().desk(login);
     Seat::new(ctx, &desk, logging_in).work(desk).await;
     if ctx.once_in(3) && !ctx.closing() {
-        // Long enough that the lease of a session that was not ended is doubted.
+        // This can be long enough for an agent that did not log out to become suspect.
         sleep(Duration::from_millis(ctx.random.below(AWAY_MS_MAX))).await;
     }
 }
 
-/// The login of an agent, which stands in the history once the desk has told how it ended.
+/// An agent's login call. It is added to the history once the session stream reports its outcome.
 pub struct Login {
-    /// The session, 0 before it is known.
+    /// The session number, or 0 until it is known.
     session: u64,
     calling: Option<Calling>,
 }
 
 impl Login {
-    /// An agent takes a seat now.
+    /// Records the start of a login.
     pub fn begin(ctx: &Ctx, login: &DeskLogin) -> Self {
         Self {
             session: login.session,
@@ -77,8 +81,8 @@ impl Login {
         }
     }
 
-    /// Something happened at the desk: the first session, or an end before it, is the answer. What the desk resumes by
-    /// itself later is the same login.
+    /// Handles a session event. The first session or error completes the login, and later automatic
+    /// reconnects count as the same login.
     pub fn hears(&mut self, event: &DeskEvent) {
         match event {
             DeskEvent::Resumed { session, .. } => {
@@ -97,14 +101,14 @@ impl Login {
     }
 }
 
-/// What an agent knows at a desk.
+/// The client-side state of an agent during one session.
 struct Seat<'c> {
     ctx: &'c Ctx,
     login: Login,
     hand: DeskHand,
-    /// Conversations that the agent holds, with the epoch in which the agent speaks.
+    /// The agent's assigned conversations, each with its owner epoch.
     held: BTreeMap<String, u64>,
-    /// The last reply, of which a copy may still be on its way, and its answer.
+    /// The last reply and its response, kept for sending a delayed duplicate.
     late: Option<(Request, WorkDone)>,
 }
 
@@ -119,7 +123,7 @@ impl<'c> Seat<'c> {
         }
     }
 
-    /// Works until the stream ends or the agent walks away.
+    /// Handles events and performs actions until the stream ends or the agent leaves.
     async fn work(mut self, mut desk: AgentDesk) {
         loop {
             let pause = self.ctx.pause();
@@ -170,7 +174,7 @@ impl<'c> Seat<'c> {
         };
         let id = summary.conversation_id.clone();
         match self.ctx.random.below(10) {
-            // Looks away until it lapses.
+            // Ignore the offer until it expires.
             0 if !self.ctx.closing() => {}
             1 if !self.ctx.closing() => {
                 let called_us = self.ctx.now_us();
@@ -192,7 +196,8 @@ impl<'c> Seat<'c> {
         }
     }
 
-    /// Does the next thing, which a copy of the thing before may follow; whether the agent stays.
+    /// Performs the next action, sometimes followed by a duplicate of the previous reply. Returns
+    /// false if the agent leaves.
     async fn act(&mut self) -> bool {
         let late = self.late.take();
         let stays = self.does_next().await;
@@ -248,9 +253,9 @@ impl<'c> Seat<'c> {
                     self.held.insert(id, done.owner_epoch);
                 }
             }
-            // A word from a window that was left open since an earlier owner epoch.
+            // Reply from a stale browser window that still uses an earlier owner epoch.
             8 if epoch > 0 => late_reply(self.ctx, &self.hand, &id, epoch - 1).await,
-            // The browser crashes.
+            // Simulate a browser crash.
             9 => return !self.ctx.once_in(4),
             _ => {
                 let text = format!("{} at {}", self.ctx.name, self.ctx.now_us());
@@ -272,7 +277,8 @@ impl<'c> Seat<'c> {
         true
     }
 
-    /// Ends a conversation; every second time the agent wants to write something up, which some floor plans give on request alone.
+    /// Closes a conversation. Half of the time the agent requests wrap-up, which some routing
+    /// configurations grant only on request.
     async fn close(&self, id: &str, epoch: u64) -> Result<WorkDone, ActFailed> {
         match self.ctx.once_in(2) {
             true => self.hand.close_into_wrap_up(id, epoch, "done").await,
@@ -280,7 +286,8 @@ impl<'c> Seat<'c> {
         }
     }
 
-    /// Where a conversation is passed on to: every second time also if it has to wait there for the queue to open.
+    /// Picks a random queue to transfer to. Half of the time the transfer may wait for that queue
+    /// to open.
     fn another_queue(&self) -> Transfer {
         let queue = QUEUES[self.ctx.random.below(QUEUES.len() as u64) as usize].to_owned();
         match self.ctx.once_in(2) {
@@ -289,7 +296,8 @@ impl<'c> Seat<'c> {
         }
     }
 
-    /// Asks for the same again now and then, as a desk does that lost the answer: under the same id it must be told the same.
+    /// Occasionally repeats a request, as a client does after a lost response, and checks that the
+    /// response is the same.
     async fn twice(&self, copy: Request, first: &WorkDone) {
         if !self.ctx.once_in(TWICE_ONE_IN) {
             return;
@@ -304,7 +312,7 @@ impl<'c> Seat<'c> {
                 asking.ended((Outcome::Ok, value));
                 self.ctx.judged(id, judged);
             }
-            // A refusal of the copy says nothing about the first one.
+            // A refused duplicate does not reveal the outcome of the original request.
             Err(failed) => asking.ended((Outcome::Unknown, why(&failed.error))),
         }
     }
@@ -331,7 +339,7 @@ impl<'c> Seat<'c> {
         }
     }
 
-    /// Chooses to take work, or not to.
+    /// Sets the agent's status to ready or not ready.
     async fn choose(&self, ready: bool, reason: &str) {
         let args = json!({ "session": self.login.session, "ready": ready });
         let choosing = self.ctx.calling("capacity", "", args);
@@ -351,7 +359,7 @@ impl<'c> Seat<'c> {
     }
 }
 
-/// Takes an offer; the answer has the epoch in which the agent speaks.
+/// Accepts an offer. The response contains the owner epoch for the agent's later actions.
 pub async fn accept(ctx: &Ctx, hand: &DeskHand, offer: &Offer) -> Option<WorkDone> {
     let id = offer.conversation.as_ref()?.conversation_id.clone();
     let called_us = ctx.now_us();
@@ -359,7 +367,8 @@ pub async fn accept(ctx: &Ctx, hand: &DeskHand, offer: &Offer) -> Option<WorkDon
     told(ctx, "accept", (&id, None), called_us, done)
 }
 
-/// Writes to a customer in an owner epoch, and says where it is stored. No two messages have one text.
+/// Sends a reply in the given owner epoch and reports the result to the checker. `text` must be
+/// unique within the run.
 pub async fn reply(
     ctx: &Ctx,
     hand: &DeskHand,
@@ -370,14 +379,14 @@ pub async fn reply(
     let called_us = ctx.now_us();
     let done = hand.reply(id, epoch, text).await;
     match &done {
-        // One that was full goes on under another id.
+        // Use the ID from the response, because a full conversation continues under a new ID.
         Ok(done) => ctx.acknowledged(&done.conversation_id, done.sequence, &done.request_id),
         Err(failed) => ctx.not_stored(id, &failed.request_id, &failed.error),
     }
     told(ctx, "send", (id, Some(epoch)), called_us, done)
 }
 
-/// Writes to a customer in an owner epoch that has passed, from a window that was left open: it must not be stored.
+/// Sends a reply with a stale owner epoch and checks that it is not stored.
 pub async fn late_reply(ctx: &Ctx, hand: &DeskHand, id: &str, epoch: u64) {
     let called_us = ctx.now_us();
     let text = format!("late {} at {called_us}", ctx.name);
@@ -386,13 +395,14 @@ pub async fn late_reply(ctx: &Ctx, hand: &DeskHand, id: &str, epoch: u64) {
         true => Act::Done,
         false => Act::NotDone,
     };
-    // The epoch in which the agent was told to speak was the one after it.
+    // The agent's actual owner epoch is `epoch + 1`.
     let judged = late_acts_fenced::check(&ctx.name, (epoch, epoch + 1), act);
     ctx.judged(id, judged);
     told(ctx, "late", (id, None), called_us, done);
 }
 
-/// Notes an act, and the owner epoch in which it was done if there was one.
+/// Adds a completed action and its owner epoch, if any, to the history. Returns the response on
+/// success.
 fn told(
     ctx: &Ctx,
     op: &'static str,

@@ -1,6 +1,7 @@
-//! Calls under way: each stands in the history once it has ended.
-//! Promise: one that is given up, or that the end of the run finds under way, stands there with an unknown outcome.
-//! Not here: the history itself (`judge::history`).
+//! Tracks in-flight calls and adds each one to the history when it completes.
+//!
+//! A call that is canceled, or still in flight when the run ends, is recorded with an unknown
+//! outcome. The history format is in `checker::history`.
 
 use client::CallError;
 use serde_json::Value;
@@ -10,10 +11,10 @@ use super::outcome_of;
 use crate::judge::Judge;
 use crate::judge::history::{Call, Outcome};
 
-/// A call under way. Whoever drops it has given it up.
+/// An in-flight call. Dropping it records an unknown outcome.
 pub struct Calling {
     judge: Judge,
-    /// As it is noted; none once it has ended.
+    /// The history record, or `None` once the call has completed.
     call: Option<Call>,
 }
 
@@ -25,12 +26,12 @@ impl Calling {
         }
     }
 
-    /// It has ended so.
+    /// Completes the call with the given outcome and response.
     pub fn ended(mut self, end: (Outcome, Value)) {
         self.end(end);
     }
 
-    /// It has ended with nothing to tell but whether it was done.
+    /// Completes the call from a result, recording only success or the error.
     pub fn told<T>(self, done: Result<T, &CallError>) {
         self.ended(match done {
             Ok(_) => (Outcome::Ok, Value::Null),
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_given_up_stands_in_the_history_with_an_unknown_outcome() {
+    fn dropped_call_is_recorded_with_unknown_outcome() {
         let judge = Judge::new(crate::trace::Trace::default());
         judge.set_now_us(5);
         drop(Calling::new(&judge, call("read")));

@@ -1,5 +1,7 @@
-//! Customers: they open, write, vanish, come back, say things twice or out of order, and end what they began.
-//! Not here: who answers them (`agents`).
+//! Simulated customers. They open conversations, send messages (some duplicated or concurrent),
+//! disconnect, reconnect and close.
+//!
+//! The agents that serve them are in `agents`.
 
 use client::api::item::Content;
 use client::api::{
@@ -16,19 +18,20 @@ use crate::invariants::customer_known::Attributes;
 use crate::invariants::stayed_served::Stay;
 use crate::judge::history::Outcome;
 
-/// Messages of one visit.
+/// Maximum number of send actions per visit.
 const MESSAGES_MAX: u64 = 8;
-/// What pages know of customers. The floor plan declares the first two, and not the others.
+/// Customer attributes that a web page may send. The routing configuration declares only the first
+/// two.
 const KNOWN: [(&str, &str); 4] = [
     ("level", "gold"),
     ("orders", "7"),
     ("level", "wood"),
     ("mood", "fine"),
 ];
-/// So many of them are declared.
+/// Number of leading entries in `ATTRIBUTES` that are declared.
 const DECLARED: usize = 2;
 
-/// Comes again and again.
+/// Runs one visit after another for a returning customer. Never returns.
 pub(super) async fn run(ctx: Ctx, site: String) {
     loop {
         ctx.pause().await;
@@ -42,8 +45,11 @@ pub(super) async fn run(ctx: Ctx, site: String) {
     }
 }
 
-/// Somebody else each time writes a first message and goes, at one site alone: while that is cut off it stores them. One customer
-/// may ask for no more than 64 conversations in ten minutes.
+/// Simulates one-time customers who send a first message through a single site and then close.
+/// While that site is isolated, it spools their messages.
+///
+/// Each visit uses a new customer ID, because one customer may open at most 64 conversations in ten
+/// minutes.
 pub(super) async fn pass_by(ctx: Ctx, site: String) {
     for visit in 1_u64.. {
         ctx.pause().await;
@@ -58,11 +64,11 @@ pub(super) async fn pass_by(ctx: Ctx, site: String) {
     }
 }
 
-/// Opens a conversation with what the page knows of the customer, if it knows anything.
+/// Opens a conversation, sometimes with a customer attribute.
 async fn begin(ctx: &Ctx, site: &str) -> Option<OpenResponse> {
     let mut request = opening(ctx, site);
     let which = ctx.random.below(10 * KNOWN.len() as u64) as usize;
-    // Most know nothing, and few what nobody has declared.
+    // Most requests have no attribute, and a few have an undeclared one.
     let known = match which {
         0..5 => Some(0),
         5..10 => Some(1),
@@ -78,7 +84,7 @@ async fn begin(ctx: &Ctx, site: &str) -> Option<OpenResponse> {
     request.attributes = attributes
         .map(|(name, value)| CustomerAttribute { name, value })
         .collect();
-    // What nobody has declared keeps no customer out, and is not kept.
+    // An undeclared attribute is dropped without failing the request.
     let kept = if is_declared { said } else { Attributes::new() };
     ctx.judge()
         .promises(|promises| promises.known.says(&request.customer, &kept));
@@ -91,7 +97,7 @@ async fn begin(ctx: &Ctx, site: &str) -> Option<OpenResponse> {
     Some(opened)
 }
 
-/// What a customer of a site asks for at first.
+/// Builds the request that opens a conversation for a customer of `site`.
 pub fn opening(ctx: &Ctx, site: &str) -> OpenRequest {
     OpenRequest {
         request_id: ctx.client.request_id(),
@@ -104,7 +110,8 @@ pub fn opening(ctx: &Ctx, site: &str) -> OpenRequest {
     }
 }
 
-/// Opens a conversation; none when it was not opened, as far as the customer knows.
+/// Opens a conversation, retrying on transient errors. Returns `None` if the call was refused or
+/// its outcome is unknown.
 pub async fn open(ctx: &Ctx, request: OpenRequest) -> Option<OpenResponse> {
     let _storing = ctx.storing();
     let request_id = request.request_id.clone();
@@ -141,19 +148,20 @@ pub async fn open(ctx: &Ctx, request: OpenRequest) -> Option<OpenResponse> {
     None
 }
 
-/// The conversation that a customer reads, and the last place that was seen. One that is full goes on under another id.
+/// A customer's read position in a conversation. It follows a full conversation that continues
+/// under a new ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct At {
-    /// The conversation.
+    /// The ID of the conversation.
     pub id: String,
-    /// The last place.
+    /// The last sequence number received.
     pub cursor: u64,
-    /// How it was when somebody said so last.
+    /// The most recently reported state of the conversation.
     state: ConversationState,
 }
 
 impl At {
-    /// At the beginning of what was opened.
+    /// Returns the position at the start of a newly opened conversation.
     pub fn of(opened: &OpenResponse) -> Self {
         Self {
             id: opened.conversation_id.clone(),
@@ -194,7 +202,7 @@ async fn visit(ctx: &Ctx, opened: &OpenResponse) {
             Sent::GivenUp => break,
         }
         if ctx.once_in(8) {
-            // The window is closed and opened again, from what was seen.
+            // Close the browser window and reopen it, resuming from the cursor.
             drop(conversation);
             ctx.pause().await;
             conversation = ctx.client.customer().attach(&at.id, at.cursor);
@@ -216,23 +224,24 @@ async fn visit(ctx: &Ctx, opened: &OpenResponse) {
             drop(conversation);
             stay(ctx, at).await;
         }
-        // Gone without a word.
+        // Leave without closing the conversation.
         0 | 1 => {}
         _ => close(ctx, &at.id).await,
     }
 }
 
-/// Stays in line until an agent has accepted. Once all is mended everybody does, so that whom nobody serves is seen.
+/// Waits in the queue until an agent accepts. Every customer does this after the fault phase, which
+/// exposes any that are never served.
 async fn stay(ctx: &Ctx, mut at: At) {
     let _waiting = ctx.waiting();
-    // Of what was before, nobody knows whether the customer was there.
+    // Discard the earlier state, because the customer may have been disconnected since.
     at.state = ConversationState::Unspecified;
     let mut conversation = ctx.client.customer().attach(&at.id, at.cursor);
     let mut seen = Stay::default();
     while !seen.is_over(at.state) {
         match conversation.next().await {
             Some(event) => at.follow(ctx, event),
-            // A stream that was refused ends for good: a person opens the window again.
+            // A refused stream does not reconnect by itself, so reopen it as a person would.
             None => {
                 ctx.pause().await;
                 conversation = ctx.client.customer().attach(&at.id, at.cursor);
@@ -245,7 +254,7 @@ async fn stay(ctx: &Ctx, mut at: At) {
     ctx.judged(&at.id, seen.check(calls, at.state));
 }
 
-/// Reads what comes until something has happened.
+/// Processes stream events until the `pause` future completes.
 pub async fn listen_until(
     ctx: &Ctx,
     (conversation, at): (&mut Conversation, &mut At),
@@ -265,18 +274,18 @@ pub async fn listen_until(
     }
 }
 
-/// How a message fared.
+/// The outcome of sending a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sent {
-    /// It is stored.
+    /// The message was stored.
     Done,
-    /// The conversation takes no more.
+    /// The conversation no longer accepts messages.
     Ended,
-    /// Nobody knows.
+    /// The outcome is unknown.
     GivenUp,
 }
 
-/// Stores a message, reading on meanwhile. No two messages have one text.
+/// Sends a message while continuing to read the stream. `text` must be unique within the run.
 pub async fn send(ctx: &Ctx, (conversation, at): (&mut Conversation, &mut At), text: &str) -> Sent {
     let (writer, id) = (conversation.writer(), at.id.clone());
     let mut sent = Sent::GivenUp;
@@ -285,7 +294,7 @@ pub async fn send(ctx: &Ctx, (conversation, at): (&mut Conversation, &mut At), t
     sent
 }
 
-/// Stores two messages, the second before the first is answered.
+/// Sends two messages, the second before the first is acknowledged.
 async fn send_two(ctx: &Ctx, (conversation, at): (&mut Conversation, &mut At), text: &str) -> Sent {
     let (writer, id) = (conversation.writer(), at.id.clone());
     let next = format!("{text}, and more");
@@ -305,7 +314,8 @@ async fn send_two(ctx: &Ctx, (conversation, at): (&mut Conversation, &mut At), t
     }
 }
 
-/// Stores a message while another one is said on a connection of its own, as from two windows: either may come first.
+/// Sends two messages concurrently on separate connections, as if from two browser windows. Either
+/// may be stored first.
 async fn send_beside(
     ctx: &Ctx,
     (conversation, at): (&mut Conversation, &mut At),
@@ -317,7 +327,8 @@ async fn send_beside(
     sent
 }
 
-/// Stores a message while somebody else reads what comes: else nothing is acknowledged.
+/// Sends a message with retries. The caller must read the stream concurrently, or no acknowledgment
+/// arrives.
 async fn write(ctx: &Ctx, writer: &Writer, id: &str, text: &str) -> Sent {
     let _storing = ctx.storing();
     let called_us = ctx.now_us();
@@ -352,7 +363,8 @@ pub(super) fn acknowledged(ctx: &Ctx, id: &str, called_us: u64, sent: &SendRespo
     ctx.ended("send", &sent.conversation_id, args, called_us, end);
 }
 
-/// A message that a cut-off site keeps may begin another conversation, whatever this one answers to it later.
+/// Records a failed send. If the message was spooled earlier, the outcome is unknown even after a
+/// refusal, because it may still open a new conversation.
 fn refused(ctx: &Ctx, id: &str, (called_us, is_kept): (u64, bool), unsent: &Unsent) -> Sent {
     let request_id = unsent.draft.request_id.clone();
     ctx.may_be_stored(&request_id, &unsent.error);
@@ -369,7 +381,7 @@ fn refused(ctx: &Ctx, id: &str, (called_us, is_kept): (u64, bool), unsent: &Unse
     sent
 }
 
-/// Says the same again, as a client does that lost the answer: it must have the same place.
+/// Resends a message, as a client does after a lost response. It must get the same sequence number.
 async fn twice(ctx: &Ctx, id: &str, sent: &SendResponse, text: &str) {
     let request = client::api::SendRequest {
         conversation_id: id.to_owned(),
@@ -382,13 +394,13 @@ async fn twice(ctx: &Ctx, id: &str, sent: &SendResponse, text: &str) {
         Ok(again) => acknowledged(ctx, id, called_us, &again),
         Err(error) => {
             let args = json!({ "id": sent.request_id });
-            // A refusal of the copy says nothing about the first one.
+            // A refused duplicate does not reveal the outcome of the original request.
             ctx.ended("send", id, args, called_us, (Outcome::Unknown, why(&error)));
         }
     }
 }
 
-/// Ends a conversation.
+/// Closes a conversation, retrying on transient errors.
 pub async fn close(ctx: &Ctx, id: &str) {
     let request = CloseRequest {
         conversation_id: id.to_owned(),
@@ -412,7 +424,8 @@ pub async fn close(ctx: &Ctx, id: &str) {
     }
 }
 
-/// Asks the same again under the same id, as a client does that lost the answer: it must be told the same.
+/// Repeats a successful close with the same request ID, as a client does after a lost response. The
+/// duplicate must not be refused.
 async fn close_again(ctx: &Ctx, request: CloseRequest) {
     let id = request.conversation_id.clone();
     let called_us = ctx.now_us();
@@ -420,12 +433,12 @@ async fn close_again(ctx: &Ctx, request: CloseRequest) {
     let Err(error) = again else { return };
     if outcome_of(&error) == Outcome::Refused {
         let seen = format!(
-            "a close was done, and its copy was refused: {}",
+            "a close succeeded, but its retry was refused: {}",
             error.message
         );
         ctx.judged(&id, Err((answered_once::RULE, seen)));
     }
-    // A refusal of the copy says nothing about the first one.
+    // A refused duplicate does not reveal the outcome of the original request.
     let end = (Outcome::Unknown, why(&error));
     ctx.ended("close", &id, Value::Null, called_us, end);
 }
@@ -434,12 +447,12 @@ fn may_ask_again(error: &CallError) -> bool {
     error.kind != Kind::Refused
 }
 
-/// Why a call failed, for the history.
+/// Converts an error to its JSON form in the history.
 pub(super) fn why(error: &CallError) -> Value {
     json!({ "reason": error.reason_name(), "message": error.message })
 }
 
-/// The messages of a transcript.
+/// Returns the (sequence number, request ID) pairs of the messages in a transcript.
 pub(super) fn messages(items: &[client::api::Item]) -> Vec<(u64, String)> {
     let message = |item: &client::api::Item| match &item.content {
         Some(Content::Message(message)) if !message.request_id.is_empty() => {

@@ -1,69 +1,74 @@
-//! The floor of a run: how large it is, and what operators make of it under load.
-//! Promise: every plan passes `floor check`, and with the first one in force again everybody can be served.
-//! Not here: who brings a plan into force (`planners`).
+//! Generates the routing configuration for a run and the variations that operators apply under
+//! load.
+//!
+//! Every generated configuration is valid, and restoring the initial one makes every customer
+//! servable again. `config_changes` applies the configurations.
 
 use runtime::Random;
 
 use super::SITES;
 use crate::params::Params;
 
-/// Agents of each site.
+/// Number of agents per site.
 pub(super) const AGENTS: usize = 2;
-/// Queues of the floor.
+/// Names of the queues.
 pub(super) const QUEUES: [&str; 2] = ["desk", "fast"];
-/// What a conversation takes of an agent.
+/// Capacity units that one conversation uses.
 const COST: usize = 25;
-/// Conversations that each agent can hold where the floor is crowded: two of them can take whoever waits at a site.
+/// Concurrent conversations per agent in a crowded run. Two agents can then take every waiting
+/// customer of a site.
 const CROWD_EACH: usize = 100;
-/// How long an offer lasts in the first plan, seconds.
+/// Offer timeout in the initial configuration, in seconds.
 const OFFER_S: u64 = 30;
-/// How long the place of a customer who has left is kept.
+/// How long a disconnected customer keeps their queue position.
 const GONE: &str = "2m";
-/// How long it may last in others.
+/// Offer timeouts that later configurations choose from, in seconds.
 const OFFERS_S: [u64; 3] = [10, 20, OFFER_S];
-/// Conversations that the outsourcers of a site have at a time, by contract: fewer than two agents can hold.
+/// Contractual limit on concurrent conversations for a site's outsourced agents. It is below the
+/// capacity of two agents.
 const OUTSOURCED_MAX: usize = 2;
-/// The sites at which a cell votes: those of a residency are as many at least.
+/// Number of sites in which a cell has voters. A data residency rule must allow at least this many.
 const VOTING_SITES: usize = 3;
 
-/// How large a floor is.
+/// The parameters of a generated routing configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Size<'a> {
-    /// The names of its sites.
+    /// Names of the sites.
     pub sites: &'a [&'a str],
-    /// How long an offer lasts, seconds.
+    /// Offer timeout, in seconds.
     pub offer_s: u64,
-    /// Agents of each site.
+    /// Number of agents per site.
     pub agents: usize,
-    /// What an agent with an even number can take, and one with an odd number; a conversation takes 25.
+    /// Capacity units of even-numbered and odd-numbered agents. A conversation uses 25.
     pub capacity: [usize; 2],
-    /// How many may wait in a line.
+    /// Maximum number of conversations waiting in a queue.
     pub waiting_max: usize,
-    /// How long the place of a customer who has left is kept, as a floor plan has it.
+    /// How long a disconnected customer keeps their queue position, as a duration string such as
+    /// `2m`.
     pub gone: &'a str,
 }
 
-/// What operators change of a floor while people wait, talk and work. Sites are counted from 0.
+/// Changes that an operator makes to the routing configuration under load. Site indexes start at 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Changes {
-    /// Nobody can hold more than one conversation, whatever they hold.
+    /// Reduces every agent's capacity to one conversation, regardless of current assignments.
     one_each: bool,
-    /// There is no queue `fast` any more, whoever waits there.
+    /// Removes the `fast` queue, even if conversations are waiting in it.
     one_queue: bool,
-    /// Agents with an odd number have lost their skill.
+    /// Removes the skill from odd-numbered agents.
     untrained: bool,
-    /// The first agent of this site works at the next one.
+    /// Moves the first agent of this site to the next site.
     moved_from: Option<usize>,
-    /// What the customers of this site write stays at three sites.
+    /// Restricts the customer data of this site to three sites.
     bound: Option<usize>,
-    /// All agents of this site work for another company.
+    /// Moves all agents of this site to the outsourcer pool.
     outsourced: Option<usize>,
-    /// After-contact work comes to those agents alone who ask for it.
+    /// Grants wrap-up only to agents that request it.
     wrap_up_asked: bool,
 }
 
 impl Changes {
-    /// Some of them, for so many sites.
+    /// Picks a random set of changes for a cluster with `sites` sites.
     pub(super) fn draw(random: &Random, sites: usize) -> Self {
         let one_of = || Some(random.below(2 * sites as u64) as usize).filter(|at| *at < sites);
         Self {
@@ -77,7 +82,8 @@ impl Changes {
         }
     }
 
-    /// Others that no agent and no replica can take for these: what every agent can hold differs.
+    /// Picks another set of changes with different agent capacities, so that its effect is always
+    /// distinguishable from this one.
     pub(super) fn unlike(&self, random: &Random, sites: usize) -> Self {
         Self {
             one_each: !self.one_each,
@@ -86,7 +92,7 @@ impl Changes {
     }
 }
 
-/// That of a run.
+/// Returns the configuration parameters for a run.
 pub(super) fn size_of(params: &Params) -> Size<'static> {
     let (capacity, waiting_max) = match params.is_crowded {
         true => ([CROWD_EACH * COST; 2], 1_000),
@@ -102,22 +108,22 @@ pub(super) fn size_of(params: &Params) -> Size<'static> {
     }
 }
 
-/// How long an offer is to last, seconds.
+/// Picks a random offer timeout, in seconds.
 pub(super) fn offer_s(random: &Random) -> u64 {
     OFFERS_S[random.below(OFFERS_S.len() as u64) as usize]
 }
 
-/// The name of an agent.
+/// Returns the name of agent `number` at `site`.
 pub fn agent_name(site: &str, number: usize) -> String {
     format!("{site}-{number}")
 }
 
-/// A floor of this size.
+/// Renders the initial routing configuration as TOML.
 pub fn floor_sized(size: &Size<'_>) -> String {
     floor_changed(size, &Changes::default())
 }
 
-/// A floor of this size, with these changes.
+/// Renders the routing configuration as TOML, with `changes` applied.
 pub(super) fn floor_changed(size: &Size<'_>, changes: &Changes) -> String {
     let mut plan = String::from(include_str!("floor.toml"));
     if !changes.one_queue {
@@ -130,7 +136,7 @@ pub(super) fn floor_changed(size: &Size<'_>, changes: &Changes) -> String {
         };
         plan.push_str(&format!(
             "\n[site.{site}]\nname = \"{site}\"\ntime_zone = \"Europe/Berlin\"\noutsourced_max = {OUTSOURCED_MAX}\n\n\
-             [account.web-{site}]\nchannel = \"web\"\n\
+             [channel_account.web-{site}]\nchannel = \"web\"\n\
              site = \"{site}\"\nqueue = \"{queue}\"\n",
         ));
         if changes.bound == Some(at) {
@@ -162,7 +168,7 @@ fn agent(size: &Size<'_>, changes: &Changes, (at, number): (usize, usize)) -> St
     };
     let pool = match changes.outsourced == Some(at) {
         true => "outsourcer",
-        false => "floor",
+        false => "frontline",
     };
     let (site, de) = (size.sites[at], 5 - number % 2);
     format!(
@@ -177,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_operators_change_the_plan_can_be_applied() {
+    fn every_generated_configuration_is_valid() {
         let random = Random::from_seed(1);
         for sites in VOTING_SITES..=SITES.len() {
             let size = Size {
@@ -194,7 +200,7 @@ mod tests {
                     let plan = wire::floor::parse(&floor_changed(&size, &changes));
                     plan.unwrap_or_else(|faults| panic!("{changes:?}: {faults:?}"))
                 });
-                assert_ne!(plans[0], plans[1], "the second one changes something");
+                assert_ne!(plans[0], plans[1], "the second configuration must differ");
             }
         }
     }

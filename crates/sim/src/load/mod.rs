@@ -1,7 +1,8 @@
-//! Who calls: customers, agents and a supervisor at each site, all through the SDK; and the calls themselves, for other
-//! callers (`chaos`).
-//! Promise: every call and its end stand in the history, and each acknowledgement, refusal and read is judged at once.
-//! Not here: what is judged (`judge`), faults (`faults`).
+//! The client workload: customers, agents and a supervisor at each site, all using the SDK. The
+//! `chaos` crate reuses the individual calls.
+//!
+//! Every call is recorded in the history, and each acknowledgment, refusal and read is checked
+//! immediately. The checks are in `checker` and fault injection is in `faults`.
 
 pub mod agents;
 mod calling;
@@ -38,32 +39,32 @@ pub use floor::{Size, agent_name, floor_sized};
 pub use operators::{Operator, drain, keep_open, take_out};
 pub use readers::read_everything;
 
-/// Names of sites, in order.
+/// Site names, by site index.
 pub const SITES: [&str; 5] = ["sha", "fra", "iad", "gru", "syd"];
-/// The longest mean pause while what is open is served to its end, milliseconds.
+/// Upper bound on the mean pause between client actions during wind-down, in milliseconds.
 const CLOSING_PACE_MS_MAX: u64 = 20_000;
 
-/// The floor that the run begins with.
+/// Returns the routing configuration that the run starts with, as TOML.
 pub fn floor(params: &Params) -> String {
     floor_sized(&size_of(params))
 }
 
-/// What all clients of a run share.
+/// State shared by all clients of a run.
 #[derive(Clone)]
 pub struct Shared {
-    /// The judge.
+    /// The checker to which clients report their observations.
     pub judge: Judge,
-    /// No new conversations: what is open is served to its end.
+    /// Set during wind-down, when clients finish open conversations and start no new ones.
     closing: Arc<AtomicBool>,
-    /// Mean pause between two acts, milliseconds.
+    /// Mean pause between two actions of a client, in milliseconds.
     pace_ms: Arc<AtomicU64>,
-    /// Calls that store a message and have not ended.
+    /// Number of in-flight calls that store a message.
     storing: Arc<AtomicUsize>,
-    /// Customers who stay until they are served.
+    /// Number of customers that are waiting until an agent accepts.
     waiting: Arc<AtomicUsize>,
 }
 
-/// One of those that the run waits for, until it is dropped.
+/// Increments a counter of pending work and decrements it when dropped.
 pub struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
@@ -80,7 +81,7 @@ impl Drop for Counted {
 }
 
 impl Shared {
-    /// For clients of this pace, a mean pause in milliseconds.
+    /// Creates the shared state for clients that pause `pace_ms` milliseconds on average.
     pub fn new(judge: &Judge, pace_ms: u64) -> Self {
         Self {
             judge: judge.clone(),
@@ -91,57 +92,59 @@ impl Shared {
         }
     }
 
-    /// Begins no new conversations, and serves at the pace of a day what is open.
+    /// Starts the wind-down: clients open no new conversations, and slow workloads speed up to
+    /// finish the open ones.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Relaxed);
         self.pace_ms
             .fetch_min(CLOSING_PACE_MS_MAX, Ordering::Relaxed);
     }
 
-    /// Whether nobody waits any more of those who stay until they are served.
+    /// Returns true if no customer is still waiting for an agent.
     pub fn is_served(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) == 0
     }
 
-    /// Whether every call that stores a message stands in the history.
+    /// Returns true if every call that stores a message has completed and is in the history.
     pub fn is_told(&self) -> bool {
         self.storing.load(Ordering::Relaxed) == 0
     }
 }
 
-/// One client: its connection to the cluster and its own randomness.
+/// The context of one simulated client: its connections, name and random source.
 #[derive(Clone)]
 pub struct Ctx {
-    /// Its own randomness.
+    /// The client's own random source.
     pub random: Random,
-    /// Its connection.
+    /// The client's SDK connection.
     pub client: Client,
-    /// Another one, on which each call is made once and no more.
+    /// A second SDK connection with retries disabled.
     once: Client,
-    /// What it shares with all others.
+    /// State shared with all other clients.
     pub shared: Shared,
-    /// Its name.
+    /// The client's name in the history.
     pub name: String,
-    /// How often a call is made before it is given up, each time with the SDK's own attempts.
+    /// Maximum number of application-level attempts per call. Each includes the SDK's own retries.
     attempts_max: usize,
-    /// How many times faster than the others it goes on.
+    /// Factor by which this client's pauses are shorter than the shared pace.
     haste: u64,
 }
 
-/// How long a client waits for an answer.
+/// A client's timeout, retry and endpoint discovery behavior.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Temper {
-    /// As the SDK has it, one call after the other.
+    /// SDK defaults, without application-level retries.
     Single,
-    /// As the SDK has it.
+    /// SDK defaults, with application-level retries.
     Plain,
-    /// Gives a call up soon, and never learns what became of it.
+    /// Short timeouts and no application-level retries, which leaves many outcomes unknown.
     Hasty,
-    /// Hears every answer, however late.
+    /// Long timeouts, so that even very late responses are received.
     Patient,
-    /// Stays at the node that it was told of, as behind a load balancer that keeps sessions.
+    /// Stays on its initial node, as if behind a load balancer with sticky sessions.
     Sticky,
-    /// Knows the nodes of its own site alone, as a page that was served there, and asks once.
+    /// Uses only the nodes of its own site, like a web page served there, without application-level
+    /// retries.
     Near,
 }
 
@@ -182,10 +185,10 @@ impl Temper {
     }
 }
 
-/// What a client does all the time, given the name of its site and the floor.
+/// A client's main loop, given its context, its site name and the routing parameters.
 type Life = fn(Ctx, String, Size<'static>) -> BoxFuture<'static, ()>;
 
-/// Starts the clients of every site, each site on a host of its own; the hosts.
+/// Starts the clients of every site, on one host per site, and returns those hosts.
 pub fn start(
     world: &mut World,
     cluster: &Cluster,
@@ -248,7 +251,7 @@ pub fn start(
 }
 
 impl Ctx {
-    /// A client of the nodes at these addresses, best first, under a name.
+    /// Creates a named client for the nodes at `addresses`, which are in order of preference.
     pub fn new(
         env: &Env,
         addresses: &[String],
@@ -268,7 +271,7 @@ impl Ctx {
         };
         let connect = |options: Options| {
             Client::connect_with(addresses.to_vec(), options, seams.clone())
-                .expect("addresses of hosts are addresses")
+                .expect("simulated host addresses should be valid")
         };
         let single = Options {
             attempts: 1,
@@ -285,53 +288,54 @@ impl Ctx {
         }
     }
 
-    /// The same client, who does so many times more.
+    /// Returns this client with its pauses shortened by a factor of `speedup`.
     fn in_haste(self, haste: u64) -> Self {
         Self { haste, ..self }
     }
 
-    /// Who judges.
+    /// Returns the run's checker.
     pub fn judge(&self) -> &Judge {
         &self.shared.judge
     }
 
-    /// Whether no more conversations are begun.
+    /// Returns true if the run is winding down and no new conversations should be opened.
     pub fn closing(&self) -> bool {
         self.shared.closing.load(Ordering::Relaxed)
     }
 
-    /// Says that a message is under way, until the guard is dropped: what it stores may be read before the history has it.
+    /// Marks a message as in flight until the guard is dropped. Other clients may read the message
+    /// before its send is in the history.
     pub fn storing(&self) -> Counted {
         Counted::among(&self.shared.storing)
     }
 
-    /// Says that a customer stays until somebody serves, until the guard is dropped.
+    /// Marks a customer as waiting for an agent until the guard is dropped.
     fn waiting(&self) -> Counted {
         Counted::among(&self.shared.waiting)
     }
 
-    /// The mean pause between two acts, milliseconds.
+    /// Returns the mean pause between two actions, in milliseconds.
     fn pace_ms(&self) -> u64 {
         self.shared.pace_ms.load(Ordering::Relaxed)
     }
 
-    /// Waits for about the pace.
+    /// Sleeps for a random time that averages the client's pace.
     pub async fn pause(&self) {
         let most = (2 * self.pace_ms() / self.haste).max(1);
         sleep(Duration::from_millis(self.random.below(most) + 1)).await;
     }
 
-    /// True once in so many times.
+    /// Returns true with probability `1 / times`.
     fn once_in(&self, times: u64) -> bool {
         self.random.below(times) == 0
     }
 
-    /// Microseconds on the clock of all clients.
+    /// Returns the time on the clock that all clients share, in microseconds.
     pub fn now_us(&self) -> u64 {
         self.judge().now_us()
     }
 
-    /// A message was acknowledged at a place.
+    /// Reports that a message was acknowledged at `sequence`.
     fn acknowledged(&self, conversation: &str, sequence: u64, request_id: &str) {
         let now_us = self.now_us();
         let judged = self.judge().promises(|promises| {
@@ -340,14 +344,15 @@ impl Ctx {
         self.judge().check(judged);
     }
 
-    /// A message was not stored, and never will be if the cluster has said no.
+    /// Reports a failed send to the checker if the error is a definitive refusal.
     fn not_stored(&self, conversation: &str, request_id: &str, error: &CallError) {
         if outcome_of(error) == Outcome::Refused {
             self.never_stored(conversation, request_id, error);
         }
     }
 
-    /// By the cluster's word a message is stored nowhere, and nobody asks for it again.
+    /// Reports that a message must never appear, because the cluster rejected it and the client
+    /// will not retry.
     fn never_stored(&self, conversation: &str, request_id: &str, error: &CallError) {
         let (now_us, reason) = (self.now_us(), error.reason_name());
         let judged = self
@@ -356,7 +361,7 @@ impl Ctx {
         self.judge().check(judged);
     }
 
-    /// Has what a rule found of a conversation kept.
+    /// Reports a violation for `conversation` if the check failed.
     fn judged(&self, conversation: &str, found: Found) {
         if let Err((rule, seen)) = found {
             let subject = format!("conversation {conversation}");
@@ -364,7 +369,8 @@ impl Ctx {
         }
     }
 
-    /// A message has failed so: a site may have stored it, and then it must get through.
+    /// If `error` reports that the message was spooled, records that it must eventually be
+    /// delivered.
     fn may_be_stored(&self, request_id: &str, error: &CallError) {
         if error.reason == ErrorReason::StoredHere {
             let id = request_id.to_owned();
@@ -372,7 +378,7 @@ impl Ctx {
         }
     }
 
-    /// This client has ended a conversation: whoever reads of a violation is told.
+    /// Notes that this client closed the conversation, as context for violation reports.
     fn closed(&self, conversation: &str) {
         let now_us = self.now_us();
         self.judge().promises(|promises| {
@@ -380,7 +386,7 @@ impl Ctx {
         });
     }
 
-    /// A call that is made now: it stands in the history when it has ended, or was given up.
+    /// Starts recording a call. It is added to the history when it completes or is dropped.
     pub fn calling(&self, op: &'static str, conversation: &str, args: Value) -> Calling {
         self.called(self.now_us(), op, conversation, args)
     }
@@ -400,7 +406,7 @@ impl Ctx {
         Calling::new(self.judge(), call)
     }
 
-    /// Notes a call that has ended.
+    /// Adds an already completed call to the history.
     fn ended(
         &self,
         op: &'static str,
@@ -413,11 +419,12 @@ impl Ctx {
     }
 }
 
-/// What an error says about whether a call was done.
+/// Maps an error to the call's outcome in the history.
 fn outcome_of(error: &CallError) -> Outcome {
     match error.kind {
         Kind::Refused => Outcome::Refused,
-        // Certainly not done by this attempt; an earlier one under the same id may have been.
+        // Even if this attempt definitely failed, an earlier one with the same request ID may have
+        // succeeded.
         Kind::Later | Kind::Unreachable | Kind::OutcomeUnknown | Kind::TimedOut | Kind::Defect => {
             Outcome::Unknown
         }

@@ -1,7 +1,8 @@
-//! Messages that are said once, in one attempt beside the stream, whose "not now" is taken for a no.
-//! What another leader or a lost quorum has kept from being stored is stored by nobody: the cluster's own word, `Kind::Later`,
-//! since a client of one attempt asks nobody after it.
-//! Not here: customers who ask until they know (`customers`).
+//! Sends messages in a single attempt, outside the conversation stream.
+//!
+//! A `Kind::Later` error, such as a leader change or a lost quorum, guarantees that the attempt
+//! stored nothing. Because this client never retries, the error counts as a definitive refusal.
+//! Customers that do retry are in `customers`.
 
 use client::api::SendRequest;
 use client::{CallError, Kind};
@@ -11,7 +12,7 @@ use super::Ctx;
 use super::customers::{acknowledged, why};
 use crate::judge::history::Outcome;
 
-/// Says something, and never again under the same id.
+/// Sends one message to conversation `id` without any retry.
 pub(super) async fn say(ctx: &Ctx, id: &str) {
     let _storing = ctx.storing();
     let called_us = ctx.now_us();
@@ -36,7 +37,7 @@ pub(super) async fn say(ctx: &Ctx, id: &str) {
     }
 }
 
-/// What an error says of a call that is not made again.
+/// Maps an error to the outcome of a call that is never retried.
 fn outcome_of(error: &CallError) -> Outcome {
     match error.kind {
         Kind::Refused | Kind::Later => Outcome::Refused,
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn not_now_is_a_no_to_whoever_never_asks_again() {
+    fn retryable_error_counts_as_refusal_without_retry() {
         let told = |kind| {
             outcome_of(&CallError {
                 reason: ErrorReason::NotLeader,

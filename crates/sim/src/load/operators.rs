@@ -1,6 +1,8 @@
-//! Operators: they take out for good the nodes that never come back, and empty sites for a while.
-//! Promise: an operator does one thing at a time; a node is out when no status names it any more.
-//! Not here: the floor plan (`planners`), the floor (`staff`), when there is something to do (`faults`).
+//! Simulated operators, who remove permanently lost nodes and temporarily drain sites.
+//!
+//! An operator runs one task at a time, and `faults` decides when. A node counts as removed once
+//! the cluster status no longer lists it. Routing changes are in `config_changes` and supervisor
+//! actions are in `supervisors`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,12 +22,12 @@ use crate::cluster::Cluster;
 use crate::judge::history::Outcome;
 use crate::world::{End, HostId, World};
 
-/// The longest pause between two looks at which sites are to be empty.
+/// Maximum interval between checks for drained sites, in milliseconds.
 const LOOK_MS_MAX: u64 = 10_000;
-/// The longest time over which the clients of a site are sent elsewhere.
+/// Maximum period over which a drained site's clients are moved elsewhere, in milliseconds.
 const SPREAD_MS_MAX: u64 = 5_000;
 
-/// Somebody with a machine of their own, from which the cluster is looked after.
+/// An operator that administers the cluster from a dedicated host.
 pub struct Operator {
     name: &'static str,
     shared: Shared,
@@ -33,7 +35,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// One who has done nothing yet.
+    /// Creates an idle operator. Its host is added on first use.
     pub fn new(name: &'static str, shared: &Shared) -> Self {
         Self {
             name,
@@ -42,7 +44,8 @@ impl Operator {
         }
     }
 
-    /// Begins something, and gives up whatever was under way; whether it is done.
+    /// Starts a task and cancels any previous one. Returns a flag that is set when the task
+    /// finishes.
     pub fn does<F>(
         &mut self,
         world: &mut World,
@@ -66,9 +69,10 @@ impl Operator {
     }
 }
 
-/// Takes nodes out, each by its name and that of the one in its place; ends when all of them are out. None waits for another
-/// one, which may have been named to follow it and be lost too. Where the one in its place cannot have the votes, since it has
-/// taken over those of another one already, the cluster is left to choose.
+/// Removes each lost node, given as (name, successor name), and returns when all are removed.
+///
+/// Removals are interleaved, because a named successor may itself be lost. If a successor is
+/// rejected because it already replaced another voter, the cluster chooses one instead.
 pub async fn take_out(ctx: Ctx, lost: Vec<(String, String)>) {
     let mut lost = VecDeque::from(lost);
     while let Some((node, mut successor)) = lost.pop_front() {
@@ -92,7 +96,7 @@ pub async fn take_out(ctx: Ctx, lost: Vec<(String, String)>) {
     }
 }
 
-/// Has a site led and served by others, as `antiphon site drain` does.
+/// Drains a site, as `antiphon site drain` does.
 pub async fn drain(ctx: Ctx, site: &'static str) {
     let request = DrainRequest {
         request_id: ctx.client.request_id(),
@@ -106,8 +110,8 @@ pub async fn drain(ctx: Ctx, site: &'static str) {
     draining.told(drained.as_ref());
 }
 
-/// Lets every site serve that was to be empty, as `antiphon site open` does, and looks again for ever: a drain that was given
-/// up may come late.
+/// Resumes every drained site, as `antiphon site resume` does. Never returns, because a canceled
+/// drain request may still take effect later.
 pub async fn keep_open(ctx: Ctx) {
     loop {
         for site in empty_sites(&ctx).await {

@@ -1,7 +1,8 @@
-//! Operators who change the floor plan while people wait, talk and work.
-//! Promise: every plan is made against the version in force, as `antiphon floor apply` does; now and then the next one
-//! comes before everybody has the first.
-//! Not here: what the plans say (`floor`), when they come (`staff`).
+//! Changes the routing configuration while the cluster is under load.
+//!
+//! Like `antiphon routing apply`, each change is conditional on the current version. Sometimes a
+//! second change follows before every replica has the first. `routing_config` generates the
+//! configurations and `supervisors` decides when to apply them.
 
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ use tokio::time::sleep;
 use super::Ctx;
 use super::floor::{Changes, Size, floor_changed, offer_s};
 
-/// Of so many changes one is followed by the next at once.
+/// One in this many changes is quickly followed by a second one.
 const SECOND_ONE_IN: u64 = 2;
-/// So long after it, at least and at most, milliseconds: a cell that has a leader adopts a plan within that, and a replica that
-/// is late does not.
+/// Range of the delay before the second change, in milliseconds. A cell with a leader adopts the
+/// first change within this time, but a lagging replica does not.
 const SECOND_AFTER_MS: (u64, u64) = (100, 3_000);
 
-/// Changes the floor, and sometimes once more while replicas still lack the first change.
+/// Applies a random change, and sometimes a second one while replicas still lack the first.
 pub(super) async fn change(ctx: &Ctx, size: &Size<'_>) {
     let first = Changes::draw(&ctx.random, size.sites.len());
     let second = first.unlike(&ctx.random, size.sites.len());
@@ -34,7 +35,8 @@ pub(super) async fn change(ctx: &Ctx, size: &Size<'_>) {
         apply(ctx, &of_first, &first).await;
         return;
     }
-    // The answer to the first comes when all cells have adopted it: that would be too late.
+    // Do not wait for the first response, because it arrives only after every cell has adopted the
+    // change.
     let at_once = async {
         sleep(after).await;
         apply(ctx, &of_second, &second).await
@@ -42,14 +44,14 @@ pub(super) async fn change(ctx: &Ctx, size: &Size<'_>) {
     join(apply(ctx, &of_first, &first), at_once).await;
 }
 
-/// Brings the first plan into force again, whatever others change meanwhile.
+/// Restores the initial configuration, retrying if a concurrent change interferes.
 pub(super) async fn restore(ctx: &Ctx, size: &Size<'_>) {
     while !apply(ctx, size, &Changes::default()).await {
         ctx.pause().await;
     }
 }
 
-/// Applies a plan over the one in force; whether it is in force now.
+/// Replaces the current configuration. Returns true if the new one was applied.
 async fn apply(ctx: &Ctx, size: &Size<'_>, changes: &Changes) -> bool {
     let Some(expected_version) = version(ctx).await else {
         return false;
@@ -65,11 +67,12 @@ async fn apply(ctx: &Ctx, size: &Size<'_>, changes: &Changes) -> bool {
     let applying = ctx.calling("plan", "", args);
     let applied = ctx.client.operator().apply_floor_plan(request).await;
     applying.told(applied.as_ref());
-    // A plan with faults changes nothing: its accounts may be bound to sites at which their cells do not vote.
+    // Validation can reject the configuration, for example if a residency rule excludes a site in
+    // which the cell has a voter.
     applied.is_ok_and(|applied| applied.faults.is_empty())
 }
 
-/// The version of the plan in force.
+/// Returns the version of the active routing configuration, or `None` if the call fails.
 async fn version(ctx: &Ctx) -> Option<u64> {
     let reading = ctx.calling("floor", "", Value::Null);
     let request = GetFloorPlanRequest::default();

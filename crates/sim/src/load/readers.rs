@@ -1,5 +1,6 @@
-//! Reading: whole transcripts, lists of what is open, and items of a stream as they come.
-//! Not here: what a read must contain (`judge::promises`).
+//! Simulated readers of transcripts, conversation lists and stream items.
+//!
+//! The results are checked in `checker::guarantees`.
 
 use std::time::Duration;
 
@@ -19,20 +20,22 @@ use crate::invariants::customer_known::Attributes;
 use crate::invariants::{acknowledged_present, said_once, stream_whole};
 use crate::judge::history::Outcome;
 
-/// Who reads at one node waits so long for an answer, and for less than what ends a connection.
+/// Call timeout of a reader that is pinned to one node. It is shorter than the timeout that closes
+/// a connection.
 const STICKY_PATIENCE: Duration = Duration::from_millis(700);
-/// The longest pause of who reads at one node, where there is something new to read all the time.
+/// Maximum pause between a pinned reader's calls in a busy run, in milliseconds.
 const STICKY_PAUSE_MS_MAX: u64 = 600;
-/// Where others seldom write, it is so small a part of their mean pause.
+/// In a quiet run, a pinned reader's maximum pause is the workload's mean pause divided by this
+/// value.
 const STICKY_PART_OF_PACE: u64 = 20;
-/// One in so many of these questions is for a list of what is open.
+/// One in this many calls by a pinned reader lists the open conversations.
 const LIST_ONE_IN: u64 = 8;
-/// Conversations that a list shows.
+/// Page size for conversation lists.
 const PAGE: u32 = 50;
-/// Attempts at a last read.
+/// Maximum attempts to read each conversation at the end of a run.
 const ATTEMPTS_MAX: usize = 6;
 
-/// Reads conversations that others write to, at the reader's own site.
+/// Repeatedly reads recent conversations through the reader's own site. Never returns.
 pub(super) async fn run(ctx: Ctx) {
     loop {
         ctx.pause().await;
@@ -46,10 +49,12 @@ pub(super) async fn run(ctx: Ctx) {
     }
 }
 
-/// Reads at one node, again and again, and first of all what was just acknowledged anywhere: a node that has missed
-/// something must not answer as if it had not. Whoever waits for long asks anew on the same connection, so that a
-/// node that stood still finds a question that is newer than what it missed. Most questions are for the cell that the
-/// node of a site most likely leads: the first site founded the first one.
+/// Repeatedly reads recently acknowledged conversations from one node, to detect stale reads. Never
+/// returns.
+///
+/// A slow call is abandoned and a new one is sent on the same connection, so a frozen node wakes up
+/// to a read that is newer than the writes it missed. Most reads target the cell that this site
+/// probably leads, assuming that the first site created the first cell.
 pub(super) async fn run_sticky(ctx: Ctx, site: usize) {
     let pause_ms_max = STICKY_PAUSE_MS_MAX.max(ctx.pace_ms() / STICKY_PART_OF_PACE);
     loop {
@@ -57,7 +62,7 @@ pub(super) async fn run_sticky(ctx: Ctx, site: usize) {
         if ctx.closing() {
             continue;
         }
-        // What is given up has an unknown outcome in the history.
+        // A call that times out is recorded with an unknown outcome.
         if ctx.once_in(LIST_ONE_IN) {
             drop(timeout(STICKY_PATIENCE, list(&ctx)).await);
             continue;
@@ -74,7 +79,7 @@ pub(super) async fn run_sticky(ctx: Ctx, site: usize) {
     }
 }
 
-/// Whether a conversation takes no more.
+/// Returns true if the conversation no longer accepts messages.
 fn has_ended(summary: &ConversationSummary) -> bool {
     matches!(
         summary.state(),
@@ -82,7 +87,8 @@ fn has_ended(summary: &ConversationSummary) -> bool {
     )
 }
 
-/// Lists what is open, as supervisors do, and has it judged; what was shown.
+/// Lists open conversations as a supervisor and reports the result to the checker. Returns an empty
+/// list on error.
 pub(super) async fn list(ctx: &Ctx) -> Vec<ConversationSummary> {
     let request = ListConversationsRequest {
         page_size: PAGE,
@@ -103,7 +109,7 @@ pub(super) async fn list(ctx: &Ctx) -> Vec<ConversationSummary> {
     }
 }
 
-/// Which conversations are open, for the history, and whether these are all.
+/// Converts a conversation list to its JSON form in the history, including whether it is complete.
 fn value_of_list(listed: &ListConversationsResponse) -> Value {
     let conversations: Map<String, Value> = listed
         .conversations
@@ -117,7 +123,7 @@ fn value_of_list(listed: &ListConversationsResponse) -> Value {
     json!({ "conversations": conversations, "whole": is_whole })
 }
 
-/// What a transcript says of its conversation, for the history.
+/// Converts a transcript to its JSON form in the history.
 fn value_of(transcript: &Transcript, last: u64, found: &[(u64, String)]) -> Value {
     let summary = &transcript.conversation;
     let goes_on = transcript.items.iter().any(|item| {
@@ -130,7 +136,7 @@ fn value_of(transcript: &Transcript, last: u64, found: &[(u64, String)]) -> Valu
         "position": summary.position, "queue": summary.queue })
 }
 
-/// Has judged what staff are shown of a customer.
+/// Checks the customer attributes in a conversation summary.
 pub(super) fn known(ctx: &Ctx, summary: &ConversationSummary) {
     let id = &summary.conversation_id;
     let shown = summary.attributes.iter();
@@ -142,7 +148,7 @@ pub(super) fn known(ctx: &Ctx, summary: &ConversationSummary) {
     ctx.judged(id, judged);
 }
 
-/// Reads a whole transcript and has it judged; whether it was read.
+/// Reads a full transcript and reports it to the checker. Returns true if the read succeeded.
 pub async fn read(ctx: &Ctx, id: &str) -> bool {
     let called_us = ctx.now_us();
     let reading = ctx.calling("read", id, Value::Null);
@@ -167,7 +173,8 @@ pub async fn read(ctx: &Ctx, id: &str) -> bool {
     }
 }
 
-/// What anybody says has the moment in it: two messages with one text are one that was said once.
+/// Checks a transcript for duplicates. Workload messages include a timestamp, so equal texts mean
+/// that one message was stored twice.
 fn said_once(ctx: &Ctx, id: &str, items: &[Item]) {
     let said = items.iter().filter_map(|item| match &item.content {
         Some(Content::Message(message)) if message.text.contains(" at ") => Some(&*message.text),
@@ -176,14 +183,14 @@ fn said_once(ctx: &Ctx, id: &str, items: &[Item]) {
     ctx.judged(id, said_once::check(said));
 }
 
-/// An item of a stream that was seen up to `cursor`; the new cursor.
+/// Checks a stream item that should directly follow `cursor`, and returns the new cursor.
 pub(super) fn item(ctx: &Ctx, id: &str, cursor: u64, item: &Item) -> u64 {
     ctx.judged(id, stream_whole::check(&ctx.name, cursor, item.sequence));
     seen(ctx, id, std::slice::from_ref(item));
     item.sequence
 }
 
-/// Items that somebody was shown.
+/// Reports the messages among `items` to the checker.
 pub fn seen(ctx: &Ctx, id: &str, items: &[Item]) {
     for (place, message) in messages(items) {
         let judged = ctx
@@ -193,7 +200,7 @@ pub fn seen(ctx: &Ctx, id: &str, items: &[Item]) {
     }
 }
 
-/// Reads every conversation that anybody was told of at one node, and tells when it has.
+/// Reads every known conversation through the node at `address`, then calls `done`.
 pub async fn read_everything(env: Env, shared: Shared, address: String, done: impl FnOnce()) {
     let ctx = Ctx::new(&env, &[address], &shared, ("reader", Temper::Plain));
     for id in ctx.judge().promises(|promises| promises.conversations()) {
@@ -206,7 +213,7 @@ pub async fn read_everything(env: Env, shared: Shared, address: String, done: im
             ctx.pause().await;
         }
         if !found {
-            let seen = "it cannot be read although all faults are mended".to_owned();
+            let seen = "the conversation cannot be read although all faults have ended".to_owned();
             ctx.judged(&id, Err((acknowledged_present::RULE, seen)));
         }
     }

@@ -1,5 +1,7 @@
-//! Supervisors: they look at the floor and intervene.
-//! Not here: changing the floor plan (`planners`), what their acts mean (`domain`).
+//! Simulated supervisors, who monitor queues and agents and intervene at random.
+//!
+//! Routing configuration changes are in `config_changes`. The effects of supervisor actions are
+//! defined in the `acd` crate.
 
 use client::Supervisor;
 use client::api::{
@@ -15,12 +17,14 @@ use crate::invariants::floor_as_stored::Floor;
 use crate::judge::groups::Applieds;
 use crate::judge::history::Outcome;
 
-/// Pauses between two interventions.
+/// Number of client pauses between two interventions.
 const PAUSES: usize = 20;
-/// Pools into which supervisors put agents. To another company, or from there, nobody may be moved so: that is refused.
+/// Pools that supervisors assign agents to. The server refuses moves into or out of the outsourcer
+/// pool.
 const POOLS: [&str; 3] = ["", "reserve", "outsourcer"];
 
-/// Intervenes now and then, and sees to it in the end that everybody can be served.
+/// Intervenes periodically. During wind-down, undoes its changes so that every customer can be
+/// served.
 pub(super) async fn run(ctx: Ctx, site: String, size: Size<'static>) {
     let floor = ctx.client.supervisor();
     let mut has_closed = false;
@@ -32,7 +36,8 @@ pub(super) async fn run(ctx: Ctx, site: String, size: Size<'static>) {
             }
         }
         if ctx.closing() {
-            // Another plan, or a pause, that was given up may have come late.
+            // Keep undoing, because a configuration change or pause that timed out may still take
+            // effect later.
             planners::restore(&ctx, &size).await;
             for queue in QUEUES {
                 resume(&ctx, &floor, queue).await;
@@ -53,7 +58,7 @@ pub(super) async fn run(ctx: Ctx, site: String, size: Size<'static>) {
     }
 }
 
-/// Looks at all queues and all agents, which must be shown as they are stored.
+/// Lists all queues and agents and checks the results against the cell state.
 async fn look(ctx: &Ctx, floor: &Supervisor) {
     let from = ctx.judge().groups(|groups| groups.applieds());
     let reading = ctx.calling("queues", "", Value::Null);
@@ -107,7 +112,7 @@ fn agents_of(listed: &ListAgentsResponse) -> Floor {
     }
 }
 
-/// Which queues supervisors have paused, for the history.
+/// Converts the paused state of each queue to its JSON form in the history.
 fn value_of_queues(listed: &ListQueuesResponse) -> Value {
     let is_paused = |queue: &QueueView| queue.steered.as_ref().is_some_and(|by| by.paused);
     let queues = listed.queues.iter();
@@ -117,8 +122,8 @@ fn value_of_queues(listed: &ListQueuesResponse) -> Value {
     json!({ "paused": paused, "missing": listed.missing_cells })
 }
 
-/// Who is logged in and takes work, for the history. Nothing of those who have moved: an edge that has not heard of it asks
-/// the cell that they have left.
+/// Converts each agent's session and status to their JSON form in the history. Omits agents that
+/// have moved between cells, because a lagging edge may query the old cell.
 fn value_of_agents(ctx: &Ctx, listed: &ListAgentsResponse) -> Value {
     let has_moved = |agent: &str| ctx.judge().groups(|groups| groups.has_moved(agent));
     let agents = listed.agents.iter();
@@ -167,7 +172,7 @@ async fn resume(ctx: &Ctx, floor: &Supervisor, queue: &str) {
     resuming.told(floor.resume_queue(request).await.as_ref());
 }
 
-/// Puts somebody into another group: one who knows more or less than before, or is of another pool.
+/// Reassigns a random agent to a random pool and skill level.
 async fn regroup(ctx: &Ctx, floor: &Supervisor, size: &Size<'_>) {
     let pool = POOLS[ctx.random.below(POOLS.len() as u64) as usize];
     let level = ctx.random.below(6) as u32;
@@ -180,7 +185,7 @@ async fn regroup(ctx: &Ctx, floor: &Supervisor, size: &Size<'_>) {
     group(ctx, floor, to, any_agent(ctx, size)).await;
 }
 
-/// Puts an agent into a group, or back into that of the floor plan.
+/// Overrides an agent's assignment. An empty request restores the one in the routing configuration.
 async fn group(ctx: &Ctx, floor: &Supervisor, to: SetAgentGroupRequest, agent: String) {
     let args = json!({ "agent": agent, "pool": to.pool, "skills": to.skills });
     let request = SetAgentGroupRequest {
@@ -194,7 +199,7 @@ async fn group(ctx: &Ctx, floor: &Supervisor, to: SetAgentGroupRequest, agent: S
     moving.told(floor.set_agent_group(request).await.as_ref());
 }
 
-/// Somebody of any site.
+/// Returns the name of a random agent from any site.
 fn any_agent(ctx: &Ctx, size: &Size<'_>) -> String {
     let site = size.sites[ctx.random.below(size.sites.len() as u64) as usize];
     agent_name(site, ctx.random.below(size.agents as u64) as usize)

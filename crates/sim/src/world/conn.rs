@@ -1,6 +1,7 @@
-//! The network as a host has it: listening, dialling, reading and writing.
-//! Promise: what a machine without power still holds changes nothing in the network.
-//! Not here: when bytes arrive (`net`).
+//! A host's socket interface to the simulated network: listen, connect, read and write.
+//!
+//! Sockets opened before a power cut have no effect on the network when they are dropped. Packet
+//! delivery is in `net`.
 
 use std::future::poll_fn;
 use std::io;
@@ -16,16 +17,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::net::{Net, Port, address};
 use super::pipe::{Content, HostId, Read};
 
-/// Bytes of one write that go on the way together.
+/// Maximum bytes of one write that are sent as a single packet.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// How asking for a connection ended.
+/// The result of a connection attempt.
 pub(super) enum Dialled {
     Up(SimConn),
     Refused,
 }
 
-/// The network of one host, in one of its lives.
+/// The network interface of one host, valid until its next power cut.
 pub struct HostNet {
     net: Net,
     host: HostId,
@@ -33,7 +34,7 @@ pub struct HostNet {
 }
 
 impl HostNet {
-    /// That of a machine as it is now.
+    /// Creates the interface for the current incarnation of `host`.
     pub fn new(net: &Net, host: HostId) -> Self {
         let life = net.state.lock().hosts[host].life;
         Self {
@@ -65,9 +66,9 @@ impl Network for HostNet {
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
         let to: SocketAddr = addr
             .parse()
-            .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("no host {addr}")))?;
+            .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("unknown host {addr}")))?;
         let id = self.net.state.lock().ask(self.host, to);
-        // Given up, its answer is thrown away.
+        // If the caller cancels, dropping this guard discards the result.
         let dial = Asking { net: &self.net, id };
         let dialled = poll_fn(|context| dial.poll(context)).await;
         match dialled {
@@ -103,7 +104,7 @@ impl Asking<'_> {
 impl Drop for Asking<'_> {
     fn drop(&mut self) {
         let given_up = self.net.state.lock().dials.remove(&self.id);
-        // A connection that came up meanwhile is closed outside the lock.
+        // Close any connection that was established in the meantime after releasing the lock.
         drop(given_up);
     }
 }
@@ -145,12 +146,12 @@ impl Drop for SimListener {
         }
         let port = state.ports.remove(&(self.host, self.port));
         drop(state);
-        // Connections that nobody accepted are closed outside the lock.
+        // Close unaccepted connections after releasing the lock.
         drop(port);
     }
 }
 
-/// One end of a connection.
+/// One end of a simulated TCP connection.
 pub(super) struct SimConn {
     net: Net,
     host: HostId,
@@ -161,7 +162,8 @@ pub(super) struct SimConn {
 }
 
 impl SimConn {
-    /// The end of a machine in one of its lives that reads one pipe and writes the other.
+    /// Creates an endpoint on the given host incarnation that reads from pipe `read` and writes to
+    /// pipe `write`.
     pub(super) fn new(net: &Net, (host, life): (HostId, u64), read: u64, write: u64) -> Self {
         Self {
             net: net.clone(),
@@ -181,7 +183,7 @@ impl Conn for SimConn {
 }
 
 fn reset() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionReset, "reset by the other end")
+    io::Error::new(io::ErrorKind::ConnectionReset, "connection reset by peer")
 }
 
 impl AsyncRead for SimConn {

@@ -1,38 +1,39 @@
-//! What a connection between nodes is for, as its first bytes tell: its purpose, then the `Hello` of its lane.
-//! Not here: what nodes say later.
+//! Classifies a connection from its first bytes so that faults can target one Raft channel.
+//!
+//! Only the connection preamble and the `Hello` message are parsed.
 
 use bytes::Bytes;
 use pb::raft::v1::exchange_request::Body;
 use pb::raft::v1::{ExchangeRequest, Lane};
 use prost::Message as _;
 
-/// How every connection of consensus begins (`runtime::Purpose`).
+/// The preamble that starts every Raft connection.
 const CONSENSUS: &[u8; runtime::PURPOSE_BYTES] = b"antiphon\0\0\0\x01\0\0\0\x01";
-/// What a client of HTTP/2 says first.
+/// The HTTP/2 client connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Before the payload of an HTTP/2 frame stand three bytes for its length, one for its kind, one for flags, four for the
-/// stream.
+/// Size of an HTTP/2 frame header: three bytes of length, one of type, one of flags and four of
+/// stream ID.
 const FRAME_HEAD_BYTES: usize = 9;
-/// The kind of frame that carries messages.
+/// The HTTP/2 frame type that carries gRPC messages.
 const DATA: u8 = 0;
-/// Before a message stand a byte for its compression and four for its length.
+/// Size of a gRPC message header: one byte for the compression flag and four for the length.
 const MESSAGE_HEAD_BYTES: usize = 5;
 
-/// How much is known of what a direction of a connection carries.
+/// The kind of traffic in one direction of a connection, as far as it is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Said {
-    /// Nothing was written yet.
+    /// No data has been seen yet.
     Nothing,
-    /// A node has dialled another one for consensus, and has not said for which lane yet.
+    /// A Raft connection whose `Hello` has not identified the channel yet.
     Consensus,
-    /// One lane of consensus.
+    /// A Raft connection for the given channel.
     Lane(Lane),
-    /// Something else: what clients say, what is forwarded, answers.
+    /// Any other traffic, such as client calls, forwarded calls or responses.
     Other,
 }
 
 impl Said {
-    /// What is known once these bytes are written too.
+    /// Returns the classification after also seeing `bytes`.
     pub(super) fn and(self, bytes: &Bytes) -> Self {
         match self {
             Self::Nothing if bytes.starts_with(CONSENSUS) => {
@@ -45,7 +46,7 @@ impl Said {
     }
 }
 
-/// The first message in whole frames of HTTP/2.
+/// Returns the first gRPC message in a sequence of complete HTTP/2 frames.
 fn first_message(bytes: &Bytes) -> Option<Bytes> {
     let mut from = if bytes.starts_with(PREFACE) {
         PREFACE.len()
@@ -71,7 +72,7 @@ fn hello(message: &Bytes) -> Said {
     }
 }
 
-/// What a node writes that opens a lane, after the purpose.
+/// Returns the bytes that a node sends after the preamble to open a Raft channel.
 #[cfg(test)]
 pub(super) fn opening(lane: Lane) -> Vec<u8> {
     let hello = pb::raft::v1::Hello {
@@ -94,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lane_is_known_by_the_hello_of_its_connection_and_clients_are_told_apart() {
+    fn classifies_raft_channels_and_client_connections() {
         let said = Said::Nothing.and(&Bytes::from_static(CONSENSUS));
         assert_eq!(said, Said::Consensus);
         let hello = Bytes::from(opening(Lane::Append));
@@ -103,6 +104,6 @@ mod tests {
         assert_eq!(Said::Nothing.and(&at_once), Said::Lane(Lane::Append));
         assert_eq!(Said::Nothing.and(&hello), Said::Other);
         let settings = Bytes::from_static(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
-        assert_eq!(said.and(&settings), Said::Consensus, "the hello is to come");
+        assert_eq!(said.and(&settings), Said::Consensus, "the hello has not arrived yet");
     }
 }

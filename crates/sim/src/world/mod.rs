@@ -1,9 +1,14 @@
-//! A world of hosts in one thread: each has a runtime, a monotonic clock, a wall clock and a place in the network.
-//! Promise: time moves in ticks; in each the network delivers what is due, then every host runs until it has
-//! nothing left to do in that tick, or a few ticks later if nothing has come to it; the same seed gives the same course. A frozen host does not run, its sockets
-//! fill, and when it wakes its clock has moved on. A host that ends drops everything it had, without a word if its
-//! power was cut.
-//! Not here: what runs on a host (`cluster`, `load`), which faults come when (`faults`).
+//! Simulates many hosts on one thread. Each has its own Tokio runtime, monotonic clock, wall clock
+//! and network address.
+//!
+//! Time advances in ticks. In each tick the network delivers due packets and then every host runs
+//! until it is idle. A host that has received nothing may run a few ticks late. The same seed
+//! always gives the same execution.
+//!
+//! A frozen host does not run, so its socket buffers fill, and its clock jumps forward when it
+//! wakes. Terminating a host drops all of its tasks. After a power cut, its peers are not notified.
+//!
+//! The processes on the hosts come from `cluster` and `load`, and the faults from `faults`.
 
 mod clock;
 mod conn;
@@ -28,21 +33,21 @@ pub use pipe::HostId;
 use crate::trace::Trace;
 use conn::HostNet;
 
-/// Microseconds in a millisecond.
+/// Microseconds per millisecond.
 const MS_US: u64 = 1_000;
-/// One in this many: drift is counted so.
+/// The denominator for drift in parts per million.
 const PPM: i64 = 1_000_000;
 
-/// How a host ends.
+/// The way in which a host's process is terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// The process dies: the kernel closes its connections and keeps what was written to files.
+    /// The process is killed. The kernel closes its connections and keeps its file writes.
     Killed,
-    /// The power is cut: nobody is told, and what was not synced is lost.
+    /// The host loses power. Peers are not notified and unsynced writes are lost.
     PowerCut,
 }
 
-/// The world.
+/// The simulated hosts, their network and the global clock.
 pub struct World {
     net: Net,
     hosts: Vec<Host>,
@@ -59,19 +64,21 @@ struct Host {
     runtime: Option<Runtime>,
     clock: SimClock,
     frozen: bool,
-    /// Milliseconds by which its monotonic clock is behind the world, as it was frozen.
+    /// Time spent frozen, in milliseconds. It is added to the monotonic clock when the host wakes.
     owed_ms: u64,
-    /// Milliseconds that it has still to run.
+    /// Simulated time that the host has yet to run, in milliseconds.
     behind_ms: u64,
-    /// For how long nothing has come to it, milliseconds.
+    /// Time since the host last had a network event, in milliseconds.
     unheard_ms: u64,
-    /// Millionths by which its monotonic clock is too fast, and what that has come to in millionths of a millisecond.
+    /// Drift rate of the monotonic clock in parts per million. `drifted` accumulates it in
+    /// millionths of a millisecond.
     drift_ppm: i64,
     drifted: i64,
 }
 
 impl World {
-    /// An empty world.
+    /// Creates a world with no hosts. `window` is the number of bytes that a connection may have in
+    /// flight per direction.
     pub fn new(seed: u64, tick_ms: u64, window: usize, trace: Trace) -> Self {
         let random = Random::from_seed(seed);
         Self {
@@ -85,17 +92,17 @@ impl World {
         }
     }
 
-    /// Its network.
+    /// Returns the simulated network.
     pub fn net(&self) -> &Net {
         &self.net
     }
 
-    /// Time since it began, milliseconds.
+    /// Returns the simulated time since the start, in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.now_us / MS_US
     }
 
-    /// Adds a host on which nothing runs.
+    /// Adds a host with no running process.
     pub fn add_host(&mut self, name: &str) -> HostId {
         self.hosts.push(Host {
             name: name.to_owned(),
@@ -112,36 +119,38 @@ impl World {
         self.net.add_host()
     }
 
-    /// How many hosts there are.
+    /// Returns the number of hosts.
     pub fn hosts(&self) -> usize {
         self.hosts.len()
     }
 
-    /// Whether something runs on a host; a frozen one counts.
+    /// Returns true if the host has a process, even a frozen one.
     pub fn is_up(&self, host: HostId) -> bool {
         self.hosts[host].runtime.is_some()
     }
 
-    /// Whether a host is frozen.
+    /// Returns true if the host is frozen.
     pub fn is_frozen(&self, host: HostId) -> bool {
         self.hosts[host].frozen
     }
 
-    /// A host's wall clock.
+    /// Returns the host's wall clock.
     pub fn clock(&self, host: HostId) -> &SimClock {
         &self.hosts[host].clock
     }
 
-    /// Sets by how many millionths a host's clocks, the monotonic one and the one on the wall, are too fast from now on.
+    /// Sets the drift rate of the host's monotonic and wall clocks from now on, in parts per
+    /// million.
     pub fn set_drift_ppm(&mut self, host: HostId, drift_ppm: i64) {
         self.hosts[host].drift_ppm = drift_ppm;
         self.hosts[host].clock.set_drift_ppm(drift_ppm);
     }
 
-    /// Starts a process on a host, with a disk that it may use alone. Whatever ran there must have ended.
+    /// Starts a process on a host with exclusive use of `disk`. Any previous process must have been
+    /// terminated.
     ///
     /// # Panics
-    /// When the system gives no runtime.
+    /// Panics if the Tokio runtime cannot be created.
     pub fn start<F>(&mut self, host: HostId, disk: MemoryDisk, process: impl FnOnce(Env) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -151,7 +160,7 @@ impl World {
             .enable_time()
             .start_paused(true)
             .build()
-            .expect("a runtime of one thread needs nothing of the system");
+            .expect("a current-thread runtime should build without OS resources");
         let handle = runtime.handle().clone();
         let at = &mut self.hosts[host];
         let env = Env {
@@ -175,7 +184,7 @@ impl World {
             .note(self.now_us, || format!("start {}", self.hosts[host].name));
     }
 
-    /// Ends what runs on a host.
+    /// Terminates the process on a host.
     pub fn end(&mut self, host: HostId, end: End) {
         if end == End::PowerCut {
             self.net.power_off(host);
@@ -185,18 +194,19 @@ impl World {
         });
         let at = &mut self.hosts[host];
         at.frozen = false;
-        // Dropping the runtime drops every task, and with them connections and files.
+        // Dropping the runtime drops every task, along with its connections and files.
         drop(at.runtime.take());
     }
 
-    /// Stops a host until it is woken.
+    /// Suspends a host until `wake` is called.
     pub fn freeze(&mut self, host: HostId) {
         self.hosts[host].frozen = true;
         self.trace
             .note(self.now_us, || format!("freeze {}", self.hosts[host].name));
     }
 
-    /// Lets a frozen host go on: all that it missed is there at once.
+    /// Resumes a frozen host. Its clock jumps forward and all pending input becomes available
+    /// immediately.
     pub fn wake(&mut self, host: HostId) {
         let at = &mut self.hosts[host];
         at.frozen = false;
@@ -208,24 +218,27 @@ impl World {
             .note(self.now_us, || format!("wake {}", self.hosts[host].name));
     }
 
-    /// Moves time on by one tick.
+    /// Advances time by one tick.
     pub fn step(&mut self) {
         self.pass(1, 0);
     }
 
-    /// Moves time on by one tick, or by as many of them, within `most_ms`, as pass before anything arrives at a host: until then
-    /// none can hear of another, and to let each run costs the same whether it has anything to do or not. So a host to which
-    /// nothing has come for so long runs as seldom as that, while others have much to say to each other.
+    /// Advances time by at least one tick, skipping ahead by up to `max_ms` while no packet is due.
+    ///
+    /// Hosts cannot interact until a packet arrives, and running an idle host costs as much as
+    /// running a busy one. For the same reason, a host that has received nothing for `max_ms` runs
+    /// only once per `max_ms`, even while others are busy.
     pub fn leap(&mut self, most_ms: u64) {
         let tick_us = self.tick_ms * MS_US;
         let most = (most_ms / self.tick_ms).max(1);
         let silent_us = self.net.silent_us();
-        // The tick in which something arrives is one of its own.
+        // Stop before the tick in which the next packet arrives, so that it runs separately.
         let ticks = (silent_us.saturating_sub(1) / tick_us).clamp(1, most);
         self.pass(ticks, most_ms);
     }
 
-    /// Moves time on. No host is `behind_ms` behind after it, and none to which something has come of late is behind at all.
+    /// Advances time by `ticks`. Afterward, every host lags by less than `behind_ms`, and hosts
+    /// with recent network events do not lag at all.
     fn pass(&mut self, ticks: u64, behind_ms: u64) {
         let ms = ticks * self.tick_ms;
         self.now_us += ms * MS_US;

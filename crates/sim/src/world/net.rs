@@ -1,8 +1,10 @@
-//! The network between hosts: links with delay, loss and cuts, and connections that behave as TCP does.
-//! Promise: a piece that is lost or whose link is cut is sent again with growing pauses, as a kernel would, and
-//! arrives in order or not at all; a host without power is silent, one whose process died answers with a reset;
-//! the same seed and the same calls give the same network.
-//! Not here: running hosts (`world`), which faults come when (`faults`).
+//! The simulated network: links with latency, loss and partitions, carrying TCP-like connections.
+//!
+//! A lost or blocked packet is retransmitted with exponential backoff, and data arrives in order or
+//! not at all. A host without power does not respond, while a host whose process died responds with
+//! a reset. The same seed and calls always give the same behavior.
+//!
+//! Hosts are run by the parent module, and faults are scheduled by `faults`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,44 +20,45 @@ use super::lane::Said;
 use super::pipe::{Content, HostId, Pipe, RETRANSMIT_US_MAX};
 use crate::trace::Trace;
 
-/// Connections that wait to be accepted at one port, as a kernel's backlog.
+/// Maximum number of connections waiting to be accepted on one port, like a kernel's listen
+/// backlog.
 const BACKLOG_MAX: usize = 128;
-/// The first pause before a connection is asked for again, as Linux has it; it doubles.
+/// Initial SYN retransmission timeout in microseconds, as on Linux. It doubles with each retry.
 const SYN_AGAIN_US: u64 = 1_000_000;
-/// Ports that the network chooses start here.
+/// The first ephemeral port.
 const FIRST_FREE_PORT: u16 = 40_000;
-/// One in this many; shares are counted so.
+/// The denominator for rates in parts per million.
 pub const MILLION: u64 = 1_000_000;
 
-/// One direction between two hosts.
+/// The properties of the link from one host to another, in one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Link {
-    /// How long a piece is on the way at least, microseconds.
+    /// Minimum one-way latency, in microseconds.
     pub delay_us: u64,
-    /// How much longer it may be on the way.
+    /// Maximum random extra latency, in microseconds.
     pub jitter_us: u64,
-    /// Pieces in a million that have to be sent again.
+    /// Packet loss rate, in parts per million. Lost packets are retransmitted.
     pub loss: u64,
-    /// How many causes there are for which nothing passes.
+    /// Number of active faults that block this link. Traffic flows only when it is 0.
     pub cuts: u32,
-    /// How much longer everything takes for now.
+    /// Extra latency added by active faults, in microseconds.
     pub slower_us: u64,
 }
 
-/// What the network has carried.
+/// Counters for the traffic that the network has carried.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Carried {
-    /// Pieces that arrived.
+    /// Number of packets delivered.
     pub pieces: u64,
-    /// Bytes in them.
+    /// Number of payload bytes delivered.
     pub bytes: u64,
-    /// Pieces that were sent again.
+    /// Number of retransmissions.
     pub again: u64,
-    /// Connections that came up.
+    /// Number of connections established.
     pub connections: u64,
 }
 
-/// The network; clones share it.
+/// A handle to the simulated network. Clones share the same state.
 #[derive(Clone)]
 pub struct Net {
     pub(super) state: Arc<Mutex<State>>,
@@ -68,7 +71,7 @@ pub(super) struct State {
     pub(super) window: usize,
     pub(super) hosts: Vec<HostState>,
     links: BTreeMap<(HostId, HostId), Link>,
-    /// The lanes of consensus that carry nothing from one machine to another.
+    /// The stalled Raft channels, as (source, destination, channel).
     stalls: BTreeSet<(HostId, HostId, Lane)>,
     pub(super) ports: BTreeMap<(HostId, u16), Port>,
     pub(super) pipes: BTreeMap<u64, Pipe>,
@@ -78,22 +81,22 @@ pub(super) struct State {
     carried: Carried,
 }
 
-/// A machine in the network.
+/// The network's view of one host.
 pub(super) struct HostState {
-    /// Whether it has power: a machine without is silent.
+    /// True if the host has power. A host without power does not respond.
     pub(super) on: bool,
-    /// Raised with each loss of power: what the machine had open is then gone without a word.
+    /// Incremented on each power cut, which silently invalidates the host's open sockets.
     pub(super) life: u64,
 }
 
-/// A port that somebody listens at.
+/// A listening port.
 #[derive(Default)]
 pub(super) struct Port {
     pub(super) backlog: VecDeque<(SimConn, SocketAddr)>,
     pub(super) waker: Option<Waker>,
 }
 
-/// A connection that is asked for.
+/// A connection attempt in progress.
 pub(super) struct Dialling {
     from: HostId,
     to: SocketAddr,
@@ -112,7 +115,7 @@ enum Event {
 }
 
 impl Net {
-    /// A network in which a connection has so many bytes on the way in each direction.
+    /// Creates a network in which each connection may have `window` bytes in flight per direction.
     pub fn new(seed: u64, window: usize, trace: Trace) -> Self {
         let state = State {
             now_us: 0,
@@ -134,28 +137,29 @@ impl Net {
         }
     }
 
-    /// Adds a machine.
+    /// Adds a powered-on host and returns its ID.
     pub fn add_host(&self) -> HostId {
         let mut state = self.state.lock();
         state.hosts.push(HostState { on: true, life: 0 });
         state.hosts.len() - 1
     }
 
-    /// Changes a direction between two machines. What it did not let pass goes on with the next attempt.
+    /// Modifies the link from `from` to `to`. Blocked packets are delivered at their next
+    /// retransmission.
     pub fn link(&self, from: HostId, to: HostId, change: impl FnOnce(&mut Link)) {
         let mut state = self.state.lock();
         let link = state.links.entry((from, to)).or_default();
         change(link);
         if link.cuts == 0 {
-            // Word of what was read in the other direction gets back again.
+            // Acknowledgments for the reverse direction can flow again.
             let told = state.pipes.values_mut();
             told.filter(|pipe| (pipe.to, pipe.from) == (from, to))
                 .for_each(Pipe::tell);
         }
     }
 
-    /// Has the connections of one lane of consensus from a machine to another carry nothing, or lets them go on. Those
-    /// that are made meanwhile come up, and then carry nothing either.
+    /// Stalls or resumes one Raft channel from `from` to `to`. New connections for a stalled
+    /// channel are established and then stall as well.
     pub fn stall(&self, from: HostId, to: HostId, lane: Lane, stalled: bool) {
         let mut state = self.state.lock();
         match stalled {
@@ -168,7 +172,7 @@ impl Net {
         pipes.for_each(|pipe| pipe.stalled = stalled);
     }
 
-    /// Takes the power from a machine: it says nothing more, and its ports are closed.
+    /// Cuts a host's power. It stops sending, and its ports are closed.
     pub fn power_off(&self, host: HostId) {
         let mut state = self.state.lock();
         state.hosts[host].on = false;
@@ -189,21 +193,22 @@ impl Net {
             }
         }
         drop(state);
-        // Connections that are in them close outside the lock.
+        // Close the connections that these own after releasing the lock.
         drop((ports, dials));
     }
 
-    /// Gives it back.
+    /// Restores a host's power.
     pub fn power_on(&self, host: HostId) {
         self.state.lock().hosts[host].on = true;
     }
 
-    /// What was carried so far.
+    /// Returns the traffic counters.
     pub fn carried(&self) -> Carried {
         self.state.lock().carried
     }
 
-    /// How long nothing arrives or is tried again, microseconds, if nobody sends anything.
+    /// Returns the time until the next scheduled network event in microseconds, or `u64::MAX` if
+    /// there is none.
     pub fn silent_us(&self) -> u64 {
         let state = self.state.lock();
         let next = state.events.first_key_value();
@@ -212,7 +217,7 @@ impl Net {
         })
     }
 
-    /// Moves time on and everything that is due by then; the hosts that have something to hear of it.
+    /// Processes all events due by `now_us` and returns the hosts that they affected.
     pub fn run_until(&self, now_us: u64) -> Vec<HostId> {
         let mut state = self.state.lock();
         let mut hear = Vec::new();
@@ -235,17 +240,17 @@ impl Net {
     }
 }
 
-/// The address of a port of a machine.
+/// Returns the socket address of `port` on `host`.
 pub fn address(host: HostId, port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, octet(host))), port)
 }
 
 fn octet(host: HostId) -> u8 {
-    // A world has some ten machines.
+    // A simulation has only about ten hosts, so one octet is enough.
     u8::try_from(host + 1).unwrap_or(u8::MAX)
 }
 
-/// The machine behind an address.
+/// Returns the host that owns `address`.
 pub(super) fn host_of(address: SocketAddr) -> Option<HostId> {
     match address.ip() {
         IpAddr::V4(ip) => usize::from(ip.octets()[3]).checked_sub(1),
@@ -259,7 +264,7 @@ impl State {
         self.events.insert((due_us, self.next), event);
     }
 
-    /// The hosts to which something comes by it.
+    /// Returns the hosts that `event` affects.
     fn concerned(&self, event: Event) -> [Option<HostId>; 2] {
         match event {
             Event::Asked(dial) => [
@@ -284,7 +289,8 @@ impl State {
         self.links.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    /// How long something takes that is sent now.
+    /// Draws the latency of a packet sent now, in microseconds. A lost packet takes `lost_us`
+    /// longer.
     fn delay(&self, from: HostId, to: HostId, lost_us: u64) -> u64 {
         let link = self.link(from, to);
         let jitter = match link.jitter_us {
@@ -295,7 +301,7 @@ impl State {
         link.delay_us + link.slower_us + jitter + if lost { lost_us } else { 0 }
     }
 
-    /// Whether anything gets from one machine to another.
+    /// Returns true if the link is not cut and the destination has power.
     fn passes(&self, from: HostId, to: HostId) -> bool {
         self.link(from, to).cuts == 0 && self.hosts[to].on
     }
@@ -394,7 +400,7 @@ impl State {
         }
     }
 
-    /// Puts what was written on its way.
+    /// Queues `content` on pipe `id` and schedules its delivery.
     pub(super) fn send(&mut self, id: u64, content: Content) {
         let Some(pipe) = self.pipes.get(&id) else {
             return;
@@ -482,7 +488,7 @@ impl State {
         self.forget(id);
     }
 
-    /// Drops a connection that nobody has any more.
+    /// Removes a connection once both ends are closed and nothing is in flight.
     pub(super) fn forget(&mut self, id: u64) {
         let done = |pipe: &Pipe| pipe.writer_gone && pipe.reader_gone && pipe.under_way.is_empty();
         let Some(twin) = self
@@ -499,7 +505,7 @@ impl State {
         }
     }
 
-    /// Whether word of what was read gets from the reader back to the writer.
+    /// Returns true if acknowledgments can travel from the pipe's reader to its writer.
     pub(super) fn gets_back(&self, pipe: &Pipe) -> bool {
         self.link(pipe.to, pipe.from).cuts == 0
     }

@@ -1,7 +1,8 @@
-//! One direction of a connection: bytes under way, bytes that have arrived, and who waits for either.
-//! Promise: bytes arrive in the order in which they were written, none twice; what is on the way or unread never
-//! exceeds the window.
-//! Not here: when a piece is due and whether its link carries it (`net`).
+//! One direction of a simulated connection: packets in flight, received bytes and the tasks waiting
+//! on them.
+//!
+//! Bytes arrive exactly once and in order. In-flight and unread bytes together never exceed the
+//! window. `net` decides when each packet is delivered.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -10,15 +11,16 @@ use bytes::Bytes;
 
 use super::lane::Said;
 
-/// The first pause before a lost or blocked piece is sent again, as Linux has it.
+/// Initial retransmission timeout in microseconds, as on Linux.
 pub(super) const RETRANSMIT_US: u64 = 200_000;
-/// No pause is longer. Linux doubles up to two minutes; both ends of ours give a silent connection up long before.
+/// Maximum retransmission timeout in microseconds. Linux backs off to two minutes, but our clients
+/// and nodes close an unresponsive connection long before that.
 pub(super) const RETRANSMIT_US_MAX: u64 = 6_400_000;
 
-/// A host of the world, by its place in it.
+/// The index of a host in the simulated world.
 pub type HostId = usize;
 
-/// What was written at once, or the end of the stream.
+/// A packet in flight: the bytes of one write, or the end of the stream.
 pub(super) struct Piece {
     pub(super) due_us: u64,
     pub(super) content: Content,
@@ -29,25 +31,25 @@ pub(super) enum Content {
     End,
 }
 
-/// One direction.
+/// One direction of a connection.
 pub(super) struct Pipe {
     pub(super) from: HostId,
     pub(super) to: HostId,
-    /// The other direction of the same connection.
+    /// ID of the pipe for the opposite direction of the same connection.
     pub(super) twin: u64,
-    /// What it carries, as far as what has arrived tells.
+    /// The kind of traffic, classified from the bytes delivered so far.
     pub(super) said: Said,
-    /// Whether it carries nothing for now.
+    /// True while a fault stalls this pipe.
     pub(super) stalled: bool,
     pub(super) under_way: VecDeque<Piece>,
-    /// Whether an event will look at the first piece.
+    /// True if a delivery event is scheduled for the first packet.
     pub(super) scheduled: bool,
     pub(super) retransmit_us: u64,
     last_due_us: u64,
     arrived: VecDeque<Bytes>,
-    /// Bytes written and not yet known to have been read.
+    /// Bytes written but not yet acknowledged as read.
     outstanding: usize,
-    /// Bytes read of which the writer does not know, because nothing comes back to it.
+    /// Bytes read whose acknowledgment is blocked because the reverse link is cut.
     untold: usize,
     ended: bool,
     reset: bool,
@@ -57,7 +59,7 @@ pub(super) struct Pipe {
     pub(super) writer: Option<Waker>,
 }
 
-/// What a read finds.
+/// The result of a read.
 pub(super) enum Read {
     Bytes(Bytes),
     End,
@@ -89,12 +91,13 @@ impl Pipe {
         }
     }
 
-    /// Room for more bytes; `None` when the other end has reset the connection.
+    /// Returns the free space in the window in bytes, or `None` if the connection was reset.
     pub(super) fn room(&self, window: usize) -> Option<usize> {
         (!self.reset).then(|| window.saturating_sub(self.outstanding))
     }
 
-    /// Puts a piece on the way, not before those that are on it; when it is due.
+    /// Queues a packet and returns its delivery time, which is never earlier than that of the
+    /// previous packet.
     pub(super) fn push(&mut self, due_us: u64, content: Content) -> u64 {
         let due_us = due_us.max(self.last_due_us);
         self.last_due_us = due_us;
@@ -105,7 +108,7 @@ impl Pipe {
         due_us
     }
 
-    /// Hands the first piece to the reader.
+    /// Delivers the first packet in flight and wakes the reader.
     pub(super) fn arrive(&mut self) {
         match self.under_way.pop_front().map(|piece| piece.content) {
             Some(Content::Bytes(bytes)) => self.arrived.push_back(bytes),
@@ -116,7 +119,8 @@ impl Pipe {
         wake(&mut self.reader);
     }
 
-    /// Takes at most `most` bytes. `told` says whether word of it gets back to the writer.
+    /// Reads up to `max` bytes. They are acknowledged to the writer immediately only if `can_ack`
+    /// is true.
     pub(super) fn read(&mut self, most: usize, told: bool) -> Read {
         let Some(mut first) = self.arrived.pop_front() else {
             return match (self.ended, self.reset) {
@@ -136,7 +140,7 @@ impl Pipe {
         Read::Bytes(taken)
     }
 
-    /// Tells the writer of all that was read.
+    /// Acknowledges all bytes read so far, which reopens the writer's window.
     pub(super) fn tell(&mut self) {
         let untold = std::mem::take(&mut self.untold);
         self.credit(untold);
@@ -149,7 +153,7 @@ impl Pipe {
         }
     }
 
-    /// The connection is broken: nothing more arrives, and both ends are told.
+    /// Resets the connection, dropping packets in flight and waking both ends.
     pub(super) fn break_off(&mut self) {
         self.reset = true;
         self.under_way.clear();
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_keep_their_order_whatever_each_was_delayed() {
+    fn bytes_arrive_in_order_despite_different_delays() {
         let mut pipe = Pipe::new(0, 1, 1);
         assert_eq!(pipe.push(50, Content::Bytes(Bytes::from_static(b"ab"))), 50);
         assert_eq!(pipe.push(20, Content::Bytes(Bytes::from_static(b"cd"))), 50);
@@ -191,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn the_window_counts_what_is_unread_and_what_the_writer_does_not_know_to_be_read() {
+    fn window_counts_unread_and_unacknowledged_bytes() {
         let mut pipe = Pipe::new(0, 1, 1);
         pipe.push(0, Content::Bytes(Bytes::from_static(b"abcd")));
         assert_eq!(pipe.room(6), Some(2));
         pipe.arrive();
         assert!(matches!(pipe.read(4, false), Read::Bytes(_)));
-        assert_eq!(pipe.room(6), Some(2), "no word gets back");
+        assert_eq!(pipe.room(6), Some(2), "the acknowledgment is blocked");
         pipe.tell();
         assert_eq!(pipe.room(6), Some(6));
         pipe.break_off();

@@ -1,4 +1,4 @@
-//! Claims about hosts and the network between them.
+//! Tests of simulated hosts and the network between them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::trace::Trace;
 
 const PORT: u16 = 7;
 
-/// Ticks in a tenth of a second and on, not at once.
+/// Returns an interval that first ticks after 100 ms instead of immediately.
 fn every_100_ms() -> Interval {
     every_ms(100)
 }
@@ -26,7 +26,7 @@ fn every_ms(ms: u64) -> Interval {
     interval_at(Instant::now() + every, every)
 }
 
-/// Two hosts five milliseconds apart; the first answers every line of the second.
+/// An echo server and a client with a one-way latency of 5 ms.
 struct Pair {
     world: World,
     server: HostId,
@@ -70,7 +70,8 @@ impl Pair {
             });
     }
 
-    /// Says a line each hundred milliseconds over one connection, and notes when the answer comes or what went wrong.
+    /// Starts a client that sends a message every 100 ms on one connection and records each
+    /// response or error with its time.
     fn ask(&mut self) {
         let (server, heard) = (self.server, self.heard.clone());
         self.world
@@ -114,7 +115,7 @@ impl Pair {
 }
 
 #[test]
-fn a_round_trip_takes_both_delays() {
+fn round_trip_takes_both_link_delays() {
     let mut pair = Pair::new(1);
     pair.ask();
     pair.run(100);
@@ -126,23 +127,23 @@ fn a_round_trip_takes_both_delays() {
 }
 
 #[test]
-fn time_leaps_where_nothing_is_under_way_and_never_past_an_arrival() {
+fn idle_time_is_skipped_but_never_past_a_delivery() {
     let mut world = World::new(1, 1, 1 << 16, Trace::default());
     world.add_host("alone");
     world.leap(4);
-    assert_eq!(world.now_ms(), 4, "nobody is there to send anything");
+    assert_eq!(world.now_ms(), 4, "no host is sending");
     let mut pair = Pair::new(1);
     pair.ask();
     while pair.heard.lock().is_empty() {
         pair.world.leap(4);
     }
-    // What was sent in the first leap is on its way from its end on: for five milliseconds there, and five back.
+    // The SYN leaves at the end of the first 4 ms step and then takes 5 ms in each direction.
     assert_eq!(pair.world.now_ms(), 4 + 5 + 5);
     assert_eq!(pair.last().1, "up");
 }
 
 #[test]
-fn a_host_to_which_nothing_comes_runs_seldom_beside_others_that_talk_and_misses_nothing() {
+fn idle_host_runs_less_often_without_missing_timers() {
     let mut pair = Pair::new(8);
     let (server, client) = (pair.server, pair.client);
     pair.world
@@ -171,13 +172,13 @@ fn a_host_to_which_nothing_comes_runs_seldom_beside_others_that_talk_and_misses_
     }
     let mut runs = ticks.lock().clone();
     assert!((990..=1_004).contains(&runs.len()), "{}", runs.len());
-    // The wall clock stands still while a host runs.
+    // The wall clock is constant while a host runs, so each distinct value is one run.
     runs.dedup();
     assert!((240..=270).contains(&runs.len()), "{}", runs.len());
 }
 
 #[test]
-fn what_a_cut_held_back_arrives_after_it_in_order() {
+fn data_blocked_by_partition_arrives_in_order_after_healing() {
     let mut pair = Pair::new(2);
     pair.ask();
     pair.run(50);
@@ -203,7 +204,7 @@ fn what_a_cut_held_back_arrives_after_it_in_order() {
 }
 
 #[test]
-fn a_dead_process_closes_its_connections_and_a_dead_machine_says_nothing_until_it_is_back() {
+fn killed_process_closes_connections_but_power_cut_is_silent() {
     let mut pair = Pair::new(3);
     pair.ask();
     pair.run(500);
@@ -217,14 +218,14 @@ fn a_dead_process_closes_its_connections_and_a_dead_machine_says_nothing_until_i
     pair.world.end(pair.server, End::PowerCut);
     let before = pair.last();
     pair.run(3_000);
-    assert_eq!(pair.last(), before, "nothing is heard of it");
+    assert_eq!(pair.last(), before, "a host without power must not respond");
     pair.serve();
     pair.run(8_000);
     assert_eq!(pair.last().1, "connection reset");
 }
 
 #[test]
-fn a_frozen_host_wakes_with_what_was_sent_to_it_and_a_clock_that_moved_on() {
+fn frozen_host_wakes_with_pending_data_and_advanced_clock() {
     let mut pair = Pair::new(5);
     pair.ask();
     pair.run(500);
@@ -240,7 +241,7 @@ fn a_frozen_host_wakes_with_what_was_sent_to_it_and_a_clock_that_moved_on() {
 }
 
 #[test]
-fn a_stalled_lane_takes_new_connections_and_carries_nothing_until_its_end_while_the_others_go_on() {
+fn stalled_channel_blocks_old_and_new_connections_but_not_other_channels() {
     let mut pair = Pair::new(6);
     let (server, client, heard) = (pair.server, pair.client, pair.heard.clone());
     let stall = |pair: &Pair, stalled| {
@@ -251,7 +252,7 @@ fn a_stalled_lane_takes_new_connections_and_carries_nothing_until_its_end_while_
     pair.world
         .start(client, MemoryDisk::default(), move |env| async move {
             let to = address(server, PORT).to_string();
-            // The last one is made while its lane is stalled.
+            // The last connection is opened while its channel is stalled.
             let all = [(Lane::Signal, 0), (Lane::Append, 0), (Lane::Append, 200)];
             for (number, (lane, at_ms)) in (0..).zip(all) {
                 let (network, to, heard) = (env.network.clone(), to.clone(), heard.clone());
@@ -293,7 +294,7 @@ fn a_stalled_lane_takes_new_connections_and_carries_nothing_until_its_end_while_
 }
 
 #[test]
-fn the_same_seed_gives_the_same_course() {
+fn same_seed_gives_same_execution() {
     let course = |seed| {
         let mut pair = Pair::new(seed);
         pair.world.net().link(pair.client, pair.server, |link| {

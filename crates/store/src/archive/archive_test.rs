@@ -1,4 +1,4 @@
-//! Tests of the archive: what it keeps, finds, folds and refuses.
+//! Tests of archive appends, lookups, digests and input validation.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ pub const CELL: u32 = 1;
 pub const DAY: u32 = 20_454;
 pub const DAY_MS: u64 = 86_400_000;
 pub const START_MS: u64 = DAY as u64 * DAY_MS;
-/// A batch of a few records fills a segment.
+/// Options with segments so small that one batch of a few records fills one.
 pub const SMALL: ArchiveOptions = ArchiveOptions {
     segment_bytes: 600,
     archive_days: 90,
@@ -41,12 +41,13 @@ pub async fn open(disk: &MemoryDisk) -> Archive {
     open_report(disk, SMALL).await.0
 }
 
-/// What counts in a queue.
+/// Returns a report label for the queue `name`.
 pub fn queue(name: &str, handle_ms: u64) -> Label {
     Label::new(Dimension::Queue, name, handle_ms)
 }
 
-/// The conversation `n`: sealed by the entry 10 n, closed n minutes into the first day.
+/// Returns test conversation `n`, sealed at log index `10 * n` and closed `n` minutes into the
+/// first day.
 pub fn record(n: u64) -> Record {
     let text = format!("conversation {n}: ").repeat(10 + n as usize % 7);
     Record {
@@ -101,7 +102,7 @@ fn ids(found: &Found) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn what_is_appended_is_found_in_every_way_before_and_after_a_crash() {
+async fn appended_records_are_found_by_every_query_before_and_after_a_crash() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let all = records(1..41);
@@ -118,7 +119,7 @@ async fn what_is_appended_is_found_in_every_way_before_and_after_a_crash() {
 }
 
 #[tokio::test]
-async fn cells_that_archive_in_turn_have_one_file_each() {
+async fn interleaved_cells_use_one_file_each() {
     let archive = open_report(&MemoryDisk::default(), ArchiveOptions::default()).await;
     let archive = archive.0;
     for n in 1..5 {
@@ -232,10 +233,10 @@ async fn in_order_and_summed_up(archive: &Archive, all: &[Record]) {
 }
 
 #[tokio::test]
-async fn pages_follow_one_another_without_gap_or_repeat() {
+async fn pagination_has_no_gaps_or_duplicates() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
-    // Two cells close a conversation at the same moment, again and again.
+    // Two cells repeatedly close a conversation at the same timestamp.
     for n in 1..30 {
         let twin = Record {
             cell: 2,
@@ -264,13 +265,13 @@ async fn pages_follow_one_another_without_gap_or_repeat() {
             assert_eq!(page.after, Some(next));
         }
         let all: Vec<(u64, u32)> = (1..30).rev().flat_map(|n| [(n, 2), (n, 1)]).collect();
-        assert_eq!(seen, all, "{records_max} a page");
+        assert_eq!(seen, all, "{records_max} records per page");
     }
     assert_eq!(PageToken::from_bytes(b"short"), None);
 }
 
 #[tokio::test]
-async fn a_page_ends_with_its_bytes_and_a_copy_goes_on_behind_it() {
+async fn page_ends_at_byte_limit_and_next_page_resumes_after_it() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
     let large = |n| Record {
@@ -297,7 +298,7 @@ async fn a_page_ends_with_its_bytes_and_a_copy_goes_on_behind_it() {
 }
 
 #[tokio::test]
-async fn a_record_is_kept_once_and_other_content_under_its_id_is_refused() {
+async fn append_is_idempotent_and_rejects_conflicting_content() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     archive.append(records(1..10)).await.unwrap();
@@ -333,7 +334,7 @@ async fn a_record_is_kept_once_and_other_content_under_its_id_is_refused() {
 }
 
 #[tokio::test]
-async fn a_record_outside_its_bounds_is_refused_and_nothing_is_written() {
+async fn record_over_limits_is_rejected_and_nothing_is_written() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let wrong = [
@@ -383,7 +384,7 @@ async fn a_record_outside_its_bounds_is_refused_and_nothing_is_written() {
 }
 
 #[tokio::test]
-async fn the_largest_record_is_kept() {
+async fn largest_allowed_record_is_stored() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let noise: Vec<u8> = (0..BLOB_BYTES_MAX as u32 / 16)
@@ -406,7 +407,7 @@ async fn the_largest_record_is_kept() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_told_and_ends_by_itself() {
+async fn full_disk_is_reported_and_appends_resume_when_space_is_freed() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     archive.append(records(1..5)).await.unwrap();
@@ -429,7 +430,7 @@ async fn a_full_disk_is_told_and_ends_by_itself() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_counts_nothing_and_its_file_is_not_written_again() {
+async fn failed_sync_acknowledges_nothing_and_its_file_is_not_reused() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
     archive.append(records(1..5)).await.unwrap();
@@ -438,7 +439,8 @@ async fn a_failed_sync_counts_nothing_and_its_file_is_not_written_again() {
     let failed = archive.append(records(5..9)).await.unwrap_err();
     assert!(matches!(failed, ArchiveError::Io { .. }), "{failed}");
     assert_eq!(archive.get(CELL, 5).await.unwrap(), None);
-    // The next sync lies, as Linux does: what it covers must not be the same file.
+    // As on Linux, the next sync of that file would falsely report success, so the retry must use a
+    // different file.
     archive.append(records(5..9)).await.unwrap();
     assert_eq!(disk.content(&segment(0)).unwrap(), before);
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
@@ -446,7 +448,7 @@ async fn a_failed_sync_counts_nothing_and_its_file_is_not_written_again() {
 }
 
 #[tokio::test]
-async fn a_discarded_range_is_gone_for_ever_and_can_be_archived_again() {
+async fn discarded_range_stays_discarded_and_can_be_archived_again() {
     let mut disk = MemoryDisk::default();
     let mut archive = open(&disk).await;
     archive.append(records(1..20)).await.unwrap();
@@ -493,7 +495,7 @@ async fn a_discarded_range_is_gone_for_ever_and_can_be_archived_again() {
 }
 
 #[tokio::test]
-async fn a_file_of_a_later_version_is_not_touched() {
+async fn file_with_newer_format_is_left_unchanged() {
     let disk = MemoryDisk::default();
     open(&disk).await.append(records(1..3)).await.unwrap();
     let path = segment(0);
@@ -520,7 +522,7 @@ async fn a_file_of_a_later_version_is_not_touched() {
 }
 
 #[tokio::test]
-async fn a_closed_archive_says_so_and_opens_whole() {
+async fn closed_archive_rejects_appends_and_reopens_intact() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     archive.append(records(1..9)).await.unwrap();

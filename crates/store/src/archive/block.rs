@@ -1,10 +1,12 @@
-//! Blocks: some records compressed as one, the body of a frame in a segment.
-//! Promise: a record read back has the hash of the blob that was given, or is no record; a block never
-//! unpacks to more than [`BLOCK_BYTES_MAX`].
-//! Not here: frames and files (`segment`).
+//! Blocks: groups of records that are compressed together and stored as the body of one segment
+//! frame.
 //!
-//! A block is `length unpacked u32 | packing u8 | records u8 | 2 zeros | bytes`. Unpacked, it holds
-//! records one after another: numbers as LEB128, strings and bytes behind their length.
+//! Decoding returns a record only if its blob matches the hash stored with it, and a block never
+//! decompresses to more than [`BLOCK_BYTES_MAX`]. Frames and files are handled in `segment`.
+//!
+//! The block layout is `uncompressed length u32 | compression u8 | record count u8 | 2 zeros |
+//! bytes`. The uncompressed bytes hold the records back to back, with numbers in LEB128 and strings
+//! and bytes prefixed by their length.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -13,16 +15,17 @@ use super::types::{
     AGENTS_MAX, BLOB_BYTES_MAX, CUSTOMER_BYTES_MAX, Facts, Hash16, NAME_BYTES_MAX, Record, hash16,
 };
 
-/// Records of one block. More compress better and make a lookup unpack more: with ten messages of
-/// 100 bytes each record takes 1,482 bytes alone, 1,156 in a block of 8, 1,102 in one of 16, 1,070 in
-/// one of 32.
+/// Maximum number of records in a block. Larger blocks compress better, but a lookup must
+/// decompress more. With ten 100-byte messages, a record takes 1,482 bytes alone, 1,156 in a block
+/// of 8, 1,102 in a block of 16 and 1,070 in a block of 32.
 pub const BLOCK_RECORDS_MAX: usize = 16;
-/// Unpacked bytes after which a block takes no further record.
+/// Uncompressed size in bytes at which a block stops accepting records.
 const BLOCK_BYTES_ENOUGH: usize = 64 << 10;
-/// A record without its blob: all names at their bounds, and 128 bytes of numbers and lengths.
+/// Maximum size of a record without its blob: all names at their limits, plus 128 bytes of numbers
+/// and lengths.
 const RECORD_BYTES_BESIDE_BLOB: usize =
     CUSTOMER_BYTES_MAX + (AGENTS_MAX + LABELS_MAX) * (NAME_BYTES_MAX + 13) + 128;
-/// A block that was nearly full before its largest record.
+/// Maximum uncompressed size of a block: a nearly full block plus the largest possible record.
 pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES_ENOUGH + BLOB_BYTES_MAX + RECORD_BYTES_BESIDE_BLOB;
 const HEAD_BYTES: usize = 8;
 const PACKING_NONE: u8 = 0;
@@ -33,14 +36,14 @@ const ABANDONED: u8 = 2;
 const RATED: u8 = 4;
 const SHORT: u8 = 8;
 
-/// A record as a block has it.
+/// A record decoded from a block, with the verified hash of its blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
     pub record: Record,
     pub blob_hash: Hash16,
 }
 
-/// How many of `records` go into the next block.
+/// Returns how many records from the start of `records` fit into the next block.
 pub fn fill(records: &[Record]) -> usize {
     let mut bytes = 0;
     let fitting = records.iter().take(BLOCK_RECORDS_MAX).take_while(|record| {
@@ -51,7 +54,8 @@ pub fn fill(records: &[Record]) -> usize {
     fitting.count()
 }
 
-/// Adds the block of `records`, as many as [`fill`] says, to `out`.
+/// Encodes `records` as one block and appends it to `out`. Use [`records_for_next_block`] to choose
+/// how many records to pass.
 pub fn put(out: &mut Vec<u8>, records: &[Record]) {
     let mut unpacked = Vec::new();
     records
@@ -67,7 +71,8 @@ pub fn put(out: &mut Vec<u8>, records: &[Record]) {
     out.put_slice(bytes);
 }
 
-/// The records of a block of `cell`; `None` if it is none, or a hash does not fit.
+/// Decodes a block of records of `cell`. Returns `None` if the block is malformed or a blob does
+/// not match its hash.
 pub fn get(cell: u32, mut block: Bytes) -> Option<Vec<Kept>> {
     if block.len() < HEAD_BYTES {
         return None;
@@ -247,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_is_what_is_read_packed_or_not() {
+    fn block_round_trips_with_and_without_compression() {
         let noise: Vec<u8> = (0..500_u32)
             .flat_map(|n| hash16(&[&n.to_le_bytes()]))
             .collect();
@@ -262,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_ends_with_its_count_or_its_bytes() {
+    fn block_ends_at_record_or_byte_limit() {
         let small: Vec<Record> = (0..40).map(|n| record(n, vec![1; 10])).collect();
         assert_eq!(fill(&small), BLOCK_RECORDS_MAX);
         let large: Vec<Record> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
@@ -271,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_block_give_no_record() {
+    fn malformed_block_decodes_to_none() {
         let mut block = Vec::new();
         put(&mut block, &[record(1, vec![b'x'; 300])]);
         for len in 0..block.len() {
@@ -281,7 +286,7 @@ mod tests {
                 "{len} bytes"
             );
         }
-        // A length that asks for more memory than any block takes.
+        // Claim an uncompressed length that exceeds the block size limit.
         block[..4].copy_from_slice(&u32::MAX.to_le_bytes());
         assert_eq!(get(7, block.into()), None);
     }

@@ -1,7 +1,9 @@
-//! The builder: fills the index from segments, at opening and whenever the index was set aside.
-//! Promise: it ends only when every complete file is in the index, or the archive is closed; where there is no room for an
-//! index, entries wait in memory, and of each file it becomes known by what it is dropped.
-//! Not here: deciding that an index is broken (`core`).
+//! The index builder: a background task that indexes segment files at startup and after a broken
+//! index is set aside.
+//!
+//! The task ends only when every finished file is indexed or the archive is closed. If the disk has
+//! no space for the index, entries are kept in memory, and the builder still records each file's
+//! highest seal index so that the file can be pruned. `core` decides when an index is broken.
 
 use std::io;
 use std::sync::Arc;
@@ -19,16 +21,17 @@ use super::pages::{MARKS, Mark, pages, prefix};
 use super::segment::{FileId, MARKER_BYTES, SEGMENT_HEAD_BYTES, Scanned, WINDOW_BYTES, Window};
 use super::types::ArchiveNotice;
 
-/// Pause after a failure of index or disk, doubled with each one in a row.
+/// Initial retry delay after an index or disk failure. It doubles with each consecutive failure.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Reads of a file that may fail before what cannot be read is passed over as damaged.
+/// Number of failed attempts to read a file after which its unreadable parts are skipped as
+/// damaged.
 const READ_TRIES_MAX: u32 = 3;
-/// What is passed over at once where the disk fails to read: a sector.
+/// Number of bytes skipped per failed read: one disk sector.
 const UNREADABLE_BYTES: usize = 4 << 10;
 
 impl Core {
-    /// Starts the builder unless it runs or has nothing to do.
+    /// Starts the builder task, unless it is already running or has nothing to do.
     pub fn build(self: &Arc<Self>) {
         let mut state = self.state.lock();
         let whole = state.is_whole();
@@ -47,7 +50,8 @@ impl Core {
         }
     }
 
-    /// Writes the entries of `file` into the index, in place of what it has of it.
+    /// Writes the entries and summary of `file` to the index, replacing any previous entries for
+    /// that file.
     pub async fn write_run(
         &self,
         index: &Opened,
@@ -72,7 +76,7 @@ impl Core {
     }
 }
 
-/// The changes that remove all of `file`.
+/// Returns the index changes that remove all pages and the summary of `file`.
 pub fn removal(index: &dyn Index, file: FileId) -> Result<Vec<Change>, IndexFault> {
     let mut changes = Vec::new();
     let tables = Table::ALL.map(|table| table as u8);
@@ -87,17 +91,17 @@ pub fn removal(index: &dyn Index, file: FileId) -> Result<Vec<Change>, IndexFaul
 struct Builder {
     core: Arc<Core>,
     pause: Duration,
-    /// In a row, of the file at hand.
+    /// Number of consecutive failures for the current step.
     failures: u32,
 }
 
-/// What a file turned out to hold.
+/// The result of scanning one segment file.
 struct Built {
     entries: Entries,
-    /// Where the valid content ends.
+    /// The offset at which the valid content ends.
     end: u64,
     torn: bool,
-    /// Of the file when the scan began.
+    /// The file's revision when the scan started.
     revision: u64,
 }
 
@@ -112,7 +116,7 @@ impl Builder {
                 Ok(()) => (self.pause, self.failures) = (PAUSE_MIN, 0),
                 Err(error) => {
                     self.failures += 1;
-                    tracing::warn!(%error, "the archive's index cannot be built yet; it is tried again");
+                    tracing::warn!(%error, "failed to build the archive index; retrying");
                     tokio::time::sleep(self.pause).await;
                     self.pause = (self.pause * 2).min(PAUSE_MAX);
                 }
@@ -120,7 +124,7 @@ impl Builder {
         }
     }
 
-    /// What is to be done next; `None` at the end.
+    /// Returns the next step, or `None` if there is no more work.
     fn next(&self) -> Option<Step> {
         let mut state = self.core.state.lock();
         let unindexed = |file: &FileState| matches!(file.holds, Holds::Unindexed);
@@ -133,7 +137,7 @@ impl Builder {
         let file = file.or_else(|| first(&|file| file.waits));
         let step = match (&state.index, file) {
             _ if state.closed => None,
-            // No index can be opened at present.
+            // No index can be opened at the moment, so scan the file without one.
             (None, Some(file)) if self.failures > 0 && unknown.is_some() => {
                 Some(Step::File(None, file))
             }
@@ -142,18 +146,19 @@ impl Builder {
             (Some(_), None) => None,
         };
         state.building = step.is_some();
-        // It may be whole before this ends: while entries wait in memory for room.
+        // The index can be ready before the builder ends, because entries may still be in memory
+        // waiting for disk space.
         self.core.whole.send_replace(state.is_whole());
         step
     }
 
-    /// Opens an empty index in place of a broken one.
+    /// Replaces a broken index with an empty one.
     async fn replace(&self) -> io::Result<()> {
         let broken = self.core.state.lock().broken.take();
         if let Some(broken) = broken
             && let Err(fault) = broken.close().await
         {
-            tracing::warn!(%fault, "a broken index does not close and is left to its thread");
+            tracing::warn!(%fault, "failed to close the broken archive index; abandoning its thread");
         }
         if !self.core.has_room().await {
             return Err(no_room());
@@ -209,8 +214,10 @@ impl Builder {
         Ok(())
     }
 
-    /// Keeps what a scan found while it cannot be written: the entries where so many may wait in memory, else by what the
-    /// file is dropped. An error where nothing was gained by it.
+    /// Keeps the result of a scan in memory while it cannot be written to the index.
+    ///
+    /// Stores all entries if the memory limit allows, and otherwise only the highest seal index,
+    /// which pruning needs. Returns an error if this made no progress.
     async fn remember(&self, file: FileId, built: Built) -> io::Result<()> {
         if built.torn {
             self.core.cut(file, built.end).await?;
@@ -235,11 +242,11 @@ impl Builder {
         }
     }
 
-    /// What the scan of `file` goes by; `None` if it is no longer there.
+    /// Collects the inputs for a scan of `file`. Returns `None` if the file no longer exists.
     async fn begin(&self, file: FileId) -> io::Result<Option<Scan>> {
         let handle = match self.core.handle(file).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.core.damaged(file, 0, "the file is gone");
+                self.core.damaged(file, 0, "the file is missing");
                 self.core.state.lock().files.remove(&file);
                 return Ok(None);
             }
@@ -261,7 +268,7 @@ impl Builder {
         }))
     }
 
-    /// Reads a file from end to end; `None` if it is no longer there.
+    /// Scans a whole segment file. Returns `None` if the file no longer exists.
     async fn scan(&self, file: FileId) -> io::Result<Option<Built>> {
         let Some(scan) = self.begin(file).await? else {
             return Ok(None);
@@ -284,10 +291,11 @@ impl Builder {
             let read = self.window(&*handle, scanned.next, wanted as usize).await?;
             let read_to = scanned.next + read.len() as u64;
             let is_short = (read.len() as u64) < wanted;
-            // Without its last marker, which no sync covers, a file is whole.
+            // The last sync marker is not itself synced, so a file that lacks only that marker is
+            // intact.
             if is_short && read_to + (MARKER_BYTES as u64) < bytes {
                 self.core
-                    .damaged(file, read_to, "the file is shorter than it was");
+                    .damaged(file, read_to, "the file is shorter than its recorded length");
             }
             if read.is_empty() {
                 break;
@@ -305,15 +313,15 @@ impl Builder {
             (scanned, entries) = self.core.compute.run(job).await;
             for (from, _) in &scanned.damages {
                 self.core
-                    .damaged(file, *from, "records do not fit their checksums");
+                    .damaged(file, *from, "record checksum mismatch");
             }
         }
         if let Some(from) = scanned.suspect.filter(|_| settled) {
             self.core
-                .damaged(file, from, "records do not fit their checksums");
+                .damaged(file, from, "record checksum mismatch");
         }
         if !settled {
-            // A killed process may have written it without a sync.
+            // A killed process may have written to the file without syncing it.
             handle.sync().await?;
         }
         let torn = scanned.suspect.filter(|_| !settled);
@@ -325,7 +333,8 @@ impl Builder {
         }))
     }
 
-    /// Up to `bytes` of a file; zeros for what the disk fails to read again and again.
+    /// Reads up to `bytes` bytes at offset `at`. After repeated failures, substitutes zeros for the
+    /// unreadable sectors.
     async fn window(&self, file: &dyn DiskFile, at: u64, bytes: usize) -> io::Result<Bytes> {
         let read = file.read_at(at, bytes).await;
         if read.is_ok() || self.failures < READ_TRIES_MAX {
@@ -344,7 +353,7 @@ impl Builder {
     }
 }
 
-/// What a scan goes by.
+/// The inputs of a file scan, copied from the shared state.
 struct Scan {
     handle: Arc<dyn DiskFile>,
     salt: u32,
@@ -356,7 +365,8 @@ struct Scan {
 
 enum Step {
     Replace,
-    /// Without an index it is read for what must be known of it.
+    /// Scan a file. If there is no index, the scan only collects the information that is kept in
+    /// memory.
     File(Option<Opened>, FileId),
 }
 
@@ -364,7 +374,7 @@ fn no_room() -> io::Error {
     let kind = io::ErrorKind::StorageFull;
     io::Error::new(
         kind,
-        "the disk has no room for it; make room on the disk of the data directory",
+        "not enough disk space for the archive index; free up space on the data directory's disk",
     )
 }
 
@@ -393,7 +403,7 @@ fn take_in(
 }
 
 impl Core {
-    /// Cuts the end of a file that was never acknowledged, durably.
+    /// Durably truncates a torn tail, which was never acknowledged, from a file.
     async fn cut(&self, file: FileId, end: u64) -> io::Result<()> {
         let handle = self.handle(file).await?;
         handle.truncate(end).await?;

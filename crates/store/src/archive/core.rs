@@ -1,7 +1,8 @@
-//! What handles, the writer and the builder of the archive share.
-//! Promise: a file is looked up in exactly one place: in memory while it is written to, in the index
-//! after that; while one is in neither, nothing is answered as absent.
-//! Not here: the order of writes (`writer`), filling the index (`builder`).
+//! State shared by the archive handles, the writer task and the index builder.
+//!
+//! Invariant: a file's entries are looked up in exactly one location: in memory while the file is
+//! being written, and in the index afterward. While any file is in neither, lookups never report a
+//! record as absent. Write ordering is in `writer` and indexing is in `index_builder`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -24,21 +25,24 @@ use super::types::{
     ArchiveError, ArchiveNotice, ArchiveOptions, ArchiveStatus, Damage, IndexState,
 };
 
-/// How long a lookup waits for an index that is being built: as long as an edge waits before it asks
-/// another node, with room for the answer.
+/// How long a lookup waits for an index rebuild. This matches how long an edge waits before it
+/// tries another node, leaving time for the response.
 const LOOKUP_WAIT: Duration = Duration::from_secs(2);
-/// Files kept open for reading: some days of a few cells.
+/// Maximum number of cached read handles, enough for several days of a few cells.
 const OPEN_FILES_MAX: usize = 32;
-/// Times that a place is read before it counts as unreadable, with a pause between two: a sector that has failed seldom
-/// comes back, and whoever waits for it has a peer to ask.
+/// Number of read attempts, with a short delay between them, before data counts as unreadable. It
+/// is small because a failed sector rarely recovers and the caller can read from a peer instead.
 const READS_MAX: u32 = 3;
 const READ_PAUSE: Duration = Duration::from_millis(50);
-/// Notices kept until somebody asks for them; older ones have been logged.
+/// Maximum number of notices kept until a caller drains them. Older notices are dropped; they have
+/// already been logged.
 const NOTICES_MAX: usize = 64;
-/// Records whose entries wait in memory for room in the index, some 80 MB: those of as many files as may be written to at
-/// once. The files of more are read again when there is room.
+/// Maximum number of records whose entries are kept in memory (about 80 MB) while the disk has no
+/// space for the index. This equals the limit for files being written. Files beyond the limit are
+/// rescanned once there is space.
 const WAITING_RECORDS_MAX: u32 = 262_144;
-/// Damaged places that are told one by one; a disk with more of them is to be replaced.
+/// Maximum number of damaged regions that are reported individually. A disk with more should be
+/// replaced.
 const DAMAGES_MAX: usize = 4_096;
 
 pub struct Core {
@@ -47,11 +51,11 @@ pub struct Core {
     pub options: ArchiveOptions,
     pub random: Random,
     pub lane: Lane,
-    /// Compression and hashing.
+    /// The thread pool for compression and hashing.
     pub compute: Compute,
     pub opener: Arc<dyn OpenIndex>,
     pub state: Mutex<State>,
-    /// Whether every file is in memory or in the index.
+    /// True when every file's entries are either in memory or in the index.
     pub whole: watch::Sender<bool>,
     handles: Mutex<VecDeque<(FileId, Arc<dyn DiskFile>)>>,
 }
@@ -59,58 +63,62 @@ pub struct Core {
 #[derive(Default)]
 pub struct State {
     pub files: BTreeMap<FileId, FileState>,
-    /// `None` while a broken one is replaced.
+    /// The open index, or `None` while a broken one is being replaced.
     pub index: Option<Opened>,
     pub generation: u64,
     /// A broken index that must be closed before the next one is opened.
     pub broken: Option<Opened>,
-    /// The builder's task runs.
+    /// True while the index builder task is running.
     pub building: bool,
-    /// Bytes that the builder has read in this run.
+    /// Number of segment bytes indexed in the current rebuild.
     pub built_bytes: u64,
     pub discards: Vec<Discard>,
-    /// Up to which entry records of a cell were dropped for lack of room.
+    /// The eviction watermark of each cell: records sealed up to this log index were evicted for
+    /// lack of space.
     pub floors: BTreeMap<u32, u64>,
     pub notices: VecDeque<ArchiveNotice>,
     pub set_aside: u64,
-    /// Damaged places that have been told, so that each is told once.
+    /// Damaged regions that were already reported, so that each is reported only once.
     pub damages: BTreeSet<(FileId, u64)>,
     pub last_damage: Option<Damage>,
-    /// Where the scrub goes on.
+    /// The file and offset at which the scrub resumes.
     pub scrub: Option<(FileId, u64)>,
-    /// The archive was closed: the builder ends.
+    /// True once the archive is closed, which stops the index builder.
     pub closed: bool,
 }
 
-/// One segment file.
+/// The in-memory state of one segment file.
 pub struct FileState {
     pub salt: u32,
-    /// Bytes that count: everything behind is no record.
+    /// The length of the valid content in bytes. Anything after it is ignored.
     pub bytes: u64,
-    /// Whether `bytes` is known; else it is the file's length, and its end may be torn.
+    /// True if `bytes` is known to be the end of the valid content. Otherwise `bytes` is the file
+    /// length and the tail may be torn.
     pub settled: bool,
-    /// Counts how often the file was to be indexed anew.
+    /// Incremented whenever the file must be reindexed, so that a scan in progress can detect that
+    /// it is stale.
     pub revision: u64,
     pub holds: Holds,
-    /// It is complete, and its entries stay in memory until there is room for them in the index.
+    /// True if the file is finished but its entries stay in memory until the disk has space to
+    /// index them.
     pub waits: bool,
-    /// The last entry that sealed one of its records, as it was known before its entries were lost: what is to be dropped
-    /// follows from it without an index.
+    /// The highest seal index in the file, remembered from before its entries were lost. It lets
+    /// pruning work without an index.
     pub newest_before: Option<u64>,
 }
 
-/// Where the entries of a file are.
+/// Where the index entries of a file are stored.
 pub enum Holds {
-    /// In memory: it is being written to.
+    /// In memory, because the file is still being written or its indexing is deferred.
     Active(Arc<Entries>),
-    /// Nowhere yet.
+    /// The file has not been indexed yet.
     Unindexed,
     /// In the index.
     Indexed(Arc<Mark>),
 }
 
 impl FileState {
-    /// Has the file indexed anew from its content.
+    /// Drops the file's entries and marks it to be reindexed from its content.
     pub fn unindex(&mut self, id: FileId) {
         self.newest_before = self.newest(id);
         self.holds = Holds::Unindexed;
@@ -118,7 +126,7 @@ impl FileState {
         self.revision += 1;
     }
 
-    /// Leaves the entries of a complete file in memory.
+    /// Keeps the entries of a finished file in memory until they can be written to the index.
     pub fn wait(&mut self, entries: Arc<Entries>) {
         self.holds = Holds::Active(entries);
         self.waits = true;
@@ -126,7 +134,7 @@ impl FileState {
 }
 
 impl State {
-    /// Bytes of files that are in neither place.
+    /// Returns the total size of the files whose entries are neither in memory nor in the index.
     pub fn unindexed_bytes(&self) -> u64 {
         let files = self.files.values();
         files
@@ -140,7 +148,8 @@ impl State {
         self.index.is_some() && !self.files.values().any(unindexed)
     }
 
-    /// Whether the entries of so many more records may wait in memory.
+    /// Returns true if the entries of `records` more records fit within the memory limit for
+    /// deferred indexing.
     pub fn lets_wait(&self, records: u32) -> bool {
         let waiting = self.files.values().filter(|file| file.waits);
         let waiting = waiting.map(|file| match &file.holds {
@@ -193,7 +202,7 @@ impl Core {
         file.path(&self.dir)
     }
 
-    /// A handle for reading `file`, on the disk's bulk lane.
+    /// Returns a cached read handle for `file`, which uses the disk's bulk I/O queue.
     pub async fn handle(&self, file: FileId) -> io::Result<Arc<dyn DiskFile>> {
         let open = self
             .handles
@@ -213,7 +222,8 @@ impl Core {
         Ok(handle)
     }
 
-    /// Whether the disk has room for what an index writes: one that meets a full disk is broken for ever.
+    /// Returns true if the disk has enough free space for index writes. An index that hits a full
+    /// disk is permanently broken.
     pub async fn has_room(&self) -> bool {
         let wanted = self.opener.room_bytes();
         wanted == 0 || {
@@ -222,12 +232,12 @@ impl Core {
         }
     }
 
-    /// Closes the handle of a file that goes.
+    /// Closes the cached handle of a file that is being removed.
     pub fn forget_handle(&self, file: FileId) {
         self.handles.lock().retain(|(open, _)| *open != file);
     }
 
-    /// Waits until every file can be looked up, at most [`LOOKUP_WAIT`].
+    /// Waits until every file can be looked up, for at most [`LOOKUP_WAIT`].
     pub async fn until_whole(&self) -> Result<(), ArchiveError> {
         let mut whole = self.whole.subscribe();
         if self.state.lock().closed {
@@ -242,17 +252,18 @@ impl Core {
     pub fn rebuilding(&self) -> ArchiveError {
         match self.state.lock().progress() {
             IndexState::Rebuilding { done, of } => ArchiveError::Rebuilding { done, of },
-            // It has become whole just now: the caller asks again.
+            // The rebuild has just finished, so the caller's retry will succeed.
             IndexState::Whole => ArchiveError::Rebuilding { done: 0, of: 0 },
         }
     }
 
-    /// Sets the index aside because of `fault`, once for each, and has it built anew.
+    /// Sets the index aside because of `fault` and starts a rebuild. Does nothing if that index
+    /// generation was already set aside.
     pub fn fault(self: &Arc<Self>, generation: u64, fault: &IndexFault) {
         let mut state = self.state.lock();
         let present = state.index.take_if(|index| index.generation == generation);
         let Some(broken) = present else { return };
-        tracing::error!(%fault, "the archive's index is set aside and built anew");
+        tracing::error!(%fault, "the archive index is broken; setting it aside and rebuilding");
         state.broken = Some(broken);
         state.set_aside += 1;
         state.built_bytes = 0;
@@ -268,7 +279,7 @@ impl Core {
         self.build();
     }
 
-    /// Notes damage of a segment.
+    /// Records a damaged region of a segment and logs it the first time it is seen.
     pub fn damaged(&self, file: FileId, offset: u64, what: &'static str) -> Damage {
         let damage = Damage {
             file: self.path(file),
@@ -277,7 +288,7 @@ impl Core {
         };
         let mut state = self.state.lock();
         if state.damages.len() < DAMAGES_MAX && state.damages.insert((file, offset)) {
-            tracing::error!(%damage, "closed conversations are damaged and not served");
+            tracing::error!(%damage, "archived conversations are damaged and will not be served");
             state.note(ArchiveNotice::Damaged(damage.clone()));
         }
         state.last_damage = Some(damage.clone());
@@ -305,7 +316,7 @@ impl Core {
     }
 }
 
-/// Reads once more what the disk fails to read. An error is one that lasts.
+/// Calls `read` up to `READ_ATTEMPTS_MAX` times. An error means that the failure is persistent.
 pub async fn read_patiently<F>(read: impl Fn() -> F) -> io::Result<Bytes>
 where
     F: Future<Output = io::Result<Bytes>>,
@@ -320,7 +331,8 @@ where
     read().await
 }
 
-/// How segments are opened: off the log's commit path.
+/// Options for opening segment files on the bulk I/O queue, away from the write-ahead log's commit
+/// path.
 pub const BULK: Open = Open {
     create: Create::Never,
     lane: DiskLane::Bulk,

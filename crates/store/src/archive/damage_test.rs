@@ -1,5 +1,5 @@
-//! Tests of what the archive does with damage: of segments, told and never served; of the index, set
-//! aside and built anew.
+//! Tests of corruption handling: damaged segment data is reported and never served, and a damaged
+//! index is set aside and rebuilt.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -10,7 +10,8 @@ use runtime::{Compute, Random};
 use super::archive_test::*;
 use super::*;
 
-/// Content that no compression shortens, so that it stands in the segment as it is.
+/// Returns a record with an incompressible blob, so that the blob appears verbatim in the segment
+/// file.
 fn noise(n: u64) -> Record {
     let bytes: Vec<u8> = (0..20_u64)
         .flat_map(|part| super::types::hash16(&[&n.to_le_bytes(), &part.to_le_bytes()]))
@@ -38,7 +39,7 @@ async fn present(archive: &Archive, upto: u64) -> Vec<Record> {
 }
 
 #[tokio::test]
-async fn a_byte_flipped_anywhere_harms_one_block_and_is_made_good() {
+async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
     let whole = MemoryDisk::default();
     let archive = open_report(&whole, ArchiveOptions::default()).await.0;
     // Two full blocks, then five small ones.
@@ -67,7 +68,8 @@ async fn a_byte_flipped_anywhere_harms_one_block_and_is_made_good() {
             "byte {offset}"
         );
         assert_eq!(chain(&archive).await.unwrap(), folded(&found));
-        // Only what takes no record with it goes unsaid: heads, of which there are two, and markers.
+        // Damage may go unreported only if it loses no record: in one of the two header copies, or
+        // in a sync marker.
         assert!(
             found.len() == 37 || !report.notices.is_empty(),
             "byte {offset}"
@@ -104,7 +106,7 @@ async fn copy(content: &[u8], disk: &MemoryDisk) {
 }
 
 #[tokio::test]
-async fn a_record_that_rots_while_the_archive_runs_is_told_and_replaced() {
+async fn bit_rot_at_runtime_is_reported_and_repairable() {
     for complete in [false, true] {
         let disk = MemoryDisk::default();
         let options = match complete {
@@ -132,7 +134,7 @@ async fn a_record_that_rots_while_the_archive_runs_is_told_and_replaced() {
             }
             other => panic!("{other}"),
         }
-        // The whole block is lost, and the first of it is the first of the range.
+        // The whole block is lost, and its first record is also the first of the range.
         match chain(&archive).await.unwrap_err() {
             ChainError::Missing { at, .. } => assert_eq!(at, noise(1).sealing()),
             other => panic!("{other}"),
@@ -166,12 +168,12 @@ async fn a_record_that_rots_while_the_archive_runs_is_told_and_replaced() {
 }
 
 #[tokio::test]
-async fn a_torn_end_is_cut_and_said_once_and_damage_before_a_marker_is_no_torn_end() {
+async fn torn_tail_is_truncated_once_and_damage_before_a_marker_is_reported() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
     archive.append(vec![noise(1)]).await.unwrap();
     archive.append(vec![noise(2)]).await.unwrap();
-    // The marker of the last batch was not synced.
+    // The sync marker of the last batch was not itself synced.
     let disk = disk.crash(&Unsynced::Lost);
     let at = find_blob(&disk, &noise(2));
     disk.damage(&segment(0), at, &[1]);
@@ -197,7 +199,7 @@ async fn a_torn_end_is_cut_and_said_once_and_damage_before_a_marker_is_no_torn_e
 }
 
 #[tokio::test]
-async fn the_scrub_finds_what_has_rotted_in_every_file_within_one_round() {
+async fn scrub_finds_bit_rot_in_every_file_within_one_pass() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     for n in 1..33 {
@@ -210,7 +212,7 @@ async fn the_scrub_finds_what_has_rotted_in_every_file_within_one_round() {
     disk.damage(&segment(last), 100, &[1]);
     let round = scrub_round(&archive).await;
     assert_eq!((round.records, round.damages), (30, 2));
-    // What has been told is not told again.
+    // Damage that was already reported is not reported again.
     assert_eq!(scrub_round(&archive).await.damages, 0);
 }
 
@@ -224,10 +226,10 @@ async fn scrub_round(archive: &Archive) -> Scrubbed {
             return sum;
         }
     }
-    panic!("the round does not end");
+    panic!("the scrub pass did not finish");
 }
 
-/// An index that fails as it is told.
+/// Opens indexes that fail according to a shared `FaultPlan`.
 #[derive(Clone, Default)]
 struct Shaky {
     plan: Arc<Mutex<Plan>>,
@@ -235,14 +237,14 @@ struct Shaky {
 
 #[derive(Default)]
 struct Plan {
-    /// Calls that still succeed; then one fails.
+    /// Number of calls that succeed before one fails.
     calls: Option<u64>,
     panics: bool,
-    /// Calls do not return until this is let go.
+    /// If set, calls block until this lock is released.
     hangs: Option<Arc<Mutex<()>>>,
-    /// Calls run on a thread, as those of a real index do.
+    /// If true, calls run on a separate thread, like those of a real index.
     threaded: bool,
-    /// The last key that begins so is lost when the index is written next.
+    /// The next write silently drops the last key with this prefix.
     forgets: Option<Vec<u8>>,
     set_aside: u64,
 }
@@ -262,8 +264,8 @@ impl ShakyIndex {
         match plan.calls {
             Some(0) => {
                 plan.calls = None;
-                assert!(!plan.panics, "a defect of the index");
-                Err(IndexFault::Failed("a fault".to_owned()))
+                assert!(!plan.panics, "injected index panic");
+                Err(IndexFault::Failed("injected fault".to_owned()))
             }
             Some(calls) => {
                 plan.calls = Some(calls - 1);
@@ -334,7 +336,7 @@ impl Index for ShakyIndex {
 }
 
 #[tokio::test]
-async fn an_index_that_fails_or_panics_at_any_call_costs_a_rebuild_and_no_answer() {
+async fn index_error_or_panic_at_any_call_triggers_rebuild_without_wrong_results() {
     for (calls, panics) in (0..25).flat_map(|calls| [(calls, false), (calls, true)]) {
         let disk = MemoryDisk::default();
         let shaky = Shaky::default();
@@ -369,7 +371,7 @@ async fn an_index_that_fails_or_panics_at_any_call_costs_a_rebuild_and_no_answer
 }
 
 #[tokio::test]
-async fn an_index_that_loses_a_page_is_found_out_by_whoever_needs_the_page() {
+async fn lost_index_page_is_detected_by_the_lookup_that_needs_it() {
     for table in 1..=5 {
         let disk = MemoryDisk::default();
         let shaky = Shaky::default();
@@ -403,7 +405,7 @@ async fn an_index_that_loses_a_page_is_found_out_by_whoever_needs_the_page() {
 }
 
 #[tokio::test]
-async fn the_last_of_several_pages_is_missed_too() {
+async fn loss_of_the_last_of_several_index_pages_is_detected() {
     for table in 1..=5 {
         let disk = MemoryDisk::default();
         let shaky = Shaky::default();
@@ -411,11 +413,12 @@ async fn the_last_of_several_pages_is_missed_too() {
         let env = env(&disk, 1);
         let opened = Archive::open(&env, dir(), Arc::new(shaky.clone()), options).await;
         let archive = opened.unwrap().0;
-        // More than one page of 307 ids, the shortest entries.
+        // Enough records for more than one page in every table. The ID table has the shortest
+        // entries, 307 per page.
         let all = records(1..400);
         archive.append(all.clone()).await.unwrap();
         shaky.plan.lock().forgets = Some(vec![table]);
-        // Nothing stands there; the file that is written to is completed by it.
+        // Discarding an empty range forces the active file to be finished and indexed.
         let nothing = Sealing::last_of(u64::MAX);
         archive.discard(CELL, nothing, nothing).await.unwrap();
         assert_eq!(shaky.plan.lock().forgets, None);
@@ -448,12 +451,12 @@ async fn the_last_of_several_pages_is_missed_too() {
 }
 
 #[tokio::test]
-async fn the_scrub_holds_the_index_to_the_segments() {
+async fn scrub_verifies_the_index_against_the_segments() {
     let disk = MemoryDisk::default();
     let shaky = Shaky::default();
     let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(shaky.clone()), SMALL).await;
     let archive = opened.unwrap().0;
-    // The page of the order of sealing.
+    // Drop the page of the seal-order table.
     shaky.plan.lock().forgets = Some(vec![2]);
     for n in 1..33 {
         archive.append(vec![noise(n)]).await.unwrap();
@@ -465,7 +468,7 @@ async fn the_scrub_holds_the_index_to_the_segments() {
 }
 
 #[tokio::test]
-async fn power_lost_at_any_operation_takes_nothing_that_was_acknowledged() {
+async fn power_loss_at_any_operation_keeps_acknowledged_records() {
     for (operations, seed) in (0..40).flat_map(|at| (0..6).map(move |seed| (at, seed))) {
         let disk = MemoryDisk::default();
         let archive = open(&disk).await;
@@ -492,8 +495,8 @@ async fn power_lost_at_any_operation_takes_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test]
-#[allow(clippy::await_holding_lock, reason = "the lock is what hangs")]
-async fn an_index_that_hangs_is_left_to_its_thread_and_another_takes_its_place() {
+#[allow(clippy::await_holding_lock, reason = "holding the lock simulates the hang")]
+async fn hung_index_is_abandoned_and_replaced() {
     let disk = MemoryDisk::default();
     let shaky = Shaky::default();
     shaky.plan.lock().threaded = true;
@@ -505,7 +508,7 @@ async fn an_index_that_hangs_is_left_to_its_thread_and_another_takes_its_place()
     let hang = Arc::new(Mutex::new(()));
     let held = hang.lock();
     shaky.plan.lock().hangs = Some(hang.clone());
-    // Nothing else can happen, so the clock goes on to the end of the wait.
+    // No other task can make progress, so the paused clock advances to the timeout.
     tokio::time::pause();
     let asked = archive.get(CELL, 1).await;
     assert!(
@@ -524,8 +527,8 @@ async fn an_index_that_hangs_is_left_to_its_thread_and_another_takes_its_place()
 }
 
 #[tokio::test]
-async fn a_file_that_is_cut_under_a_running_archive_ends_neither_scrub_nor_rebuild() {
-    // The last marker alone, a part of the last block, all but the head.
+async fn file_truncated_at_runtime_does_not_stall_scrub_or_rebuild() {
+    // Cut off only the last marker, then part of the last block, then everything but the header.
     for (cut, left) in [(24, 16), (40, 12), (1 << 20, 12)] {
         let disk = MemoryDisk::default();
         let shaky = Shaky::default();
@@ -544,7 +547,7 @@ async fn a_file_that_is_cut_under_a_running_archive_ends_neither_scrub_nor_rebui
             .await
             .unwrap();
         scrub_round(&archive).await;
-        // Nothing stands there; the file that is written to is completed by it.
+        // Discarding an empty range forces the active file to be finished and indexed.
         let nothing = Sealing::last_of(u64::MAX);
         archive.discard(CELL, nothing, nothing).await.unwrap();
         shaky.plan.lock().calls = Some(0);
@@ -554,7 +557,7 @@ async fn a_file_that_is_cut_under_a_running_archive_ends_neither_scrub_nor_rebui
             24 => assert_eq!((found, archive.status().await.damages), (left, 0)),
             _ => assert!(
                 found == left && archive.status().await.damages > 0,
-                "{found} after {cut}"
+                "{found} records found after truncating {cut} bytes"
             ),
         }
     }

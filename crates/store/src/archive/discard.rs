@@ -1,10 +1,12 @@
-//! Discards: ranges of records that must give way, and how far into each file they reach; and up to where
-//! records were dropped for lack of room.
-//! Promise: a discarded record is never served again; one that is archived after the discard is.
-//! Not here: when a range is discarded (the caller of `Archive::discard`).
+//! Discards: tombstones for ranges of records that must be replaced, stored together with each
+//! cell's eviction watermark.
 //!
-//! The discards of a cell lie in `CELL/discards`, written anew with each one: they are few, each being
-//! a repair.
+//! Invariant: a discarded record is never served again, but a record archived after the discard is.
+//! To tell them apart, a discard stores the length that each file had at the time. The caller of
+//! `Archive::discard` decides when to discard a range.
+//!
+//! A cell's discards are stored in `CELL/discards`. The file is rewritten for each new discard,
+//! which is cheap because discards only happen during repairs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,19 +23,21 @@ use super::segment::{
 use super::types::Sealing;
 use crate::frame::FileHead;
 
-/// Records of one cell that stand before the cuts.
+/// A tombstone for a range of one cell's records. It applies only to data that was written before
+/// the discard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discard {
     pub cell: u32,
-    /// The first and the last record, both included.
+    /// The first record of the range. Both `from` and `to` are inclusive.
     pub from: Sealing,
     pub to: Sealing,
-    /// For each file of the cell then, the bytes that it had.
+    /// The length in bytes of each of the cell's files at the time of the discard.
     pub cuts: BTreeMap<FileId, u64>,
 }
 
 impl Discard {
-    /// Whether it covers the record of a block at `offset`.
+    /// Returns true if this discard applies to the record at position `at` in the block at `offset`
+    /// of `file`.
     pub fn covers(&self, file: FileId, offset: u64, at: Sealing) -> bool {
         (self.from..=self.to).contains(&at) && self.cuts.get(&file).is_some_and(|cut| offset < *cut)
     }
@@ -81,19 +85,21 @@ impl Discard {
     }
 }
 
-/// What a cell's file of discards says.
+/// The result of reading a cell's discards file.
 pub enum Loaded {
     Discards {
         discards: Vec<Discard>,
-        /// Up to which entry records were dropped for lack of room.
+        /// The eviction watermark: records sealed up to this log index were evicted for lack of
+        /// space.
         floor: u64,
     },
-    /// Unreadable: records that had to give way may be served again until they are discarded anew.
+    /// The file is unreadable. Discarded records may be served until they are discarded again.
     Damaged(PathBuf),
     Newer(PathBuf, u8),
 }
 
-/// The id in the head of a cell's discards, which is no segment's: its day is never reached.
+/// Returns the file ID for the header of a cell's discards file. Its day is out of range, so it
+/// never matches a segment.
 fn id(cell: u32) -> FileId {
     FileId {
         cell,
@@ -106,7 +112,7 @@ fn path(dir: &Path, cell: u32) -> PathBuf {
     dir.join(cell.to_string()).join("discards")
 }
 
-/// Reads the discards of a cell.
+/// Reads the discards file of `cell`. A missing file means that there are no discards.
 pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<Loaded> {
     let path = path(dir, cell);
     let open = Open {
@@ -134,7 +140,7 @@ pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<Loaded> 
     };
     let (mut discards, mut floor) = (Vec::new(), 0);
     let mut at = SEGMENT_HEAD_BYTES as usize;
-    // Frames stand without a gap: what cannot be read is damage.
+    // Frames are contiguous, so any unparsable byte means that the file is damaged.
     while at < content.len() {
         let Ok(frame) = ARCHIVE.parse(salt, &content, at) else {
             return Ok(Loaded::Damaged(path));
@@ -153,7 +159,7 @@ pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<Loaded> 
     Ok(Loaded::Discards { discards, floor })
 }
 
-/// Replaces the discards of a cell, durably.
+/// Atomically and durably replaces the discards file of `cell`.
 async fn store(
     disk: &dyn Disk,
     dir: &Path,
@@ -185,14 +191,15 @@ async fn store(
 }
 
 impl Core {
-    /// Replaces the discards of a cell, without the files that are no more.
+    /// Replaces the discards of `cell`, dropping references to files that no longer exist.
     pub async fn store_discards(&self, cell: u32, discards: Vec<Discard>) -> io::Result<()> {
         let floor = self.state.lock().floors.get(&cell).copied();
         self.store_both(cell, (discards, floor.unwrap_or_default()))
             .await
     }
 
-    /// Notes durably that records of a cell up to an entry are dropped for lack of room.
+    /// Durably raises the eviction watermark of `cell`: records sealed up to that log index are
+    /// evicted for lack of space.
     pub async fn store_floor(&self, cell: u32, floor: u64) -> io::Result<()> {
         let (discards, before) = {
             let state = self.state.lock();

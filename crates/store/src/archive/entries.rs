@@ -1,7 +1,8 @@
-//! Entries: what the index says of the records of one file, in five orders.
-//! Promise: an entry is a few fixed-size big-endian numbers, so that the order of its bytes is the order
-//! of its values; the entries of a file follow from its records alone.
-//! Not here: how they lie in the index (`pages`), merging files (`lookup`).
+//! Index entries for the records of one file, in five sort orders.
+//!
+//! An entry consists of fixed-size big-endian numbers, so byte order equals value order. A file's
+//! entries can be derived from its records alone. `pages` stores entries in the index, and `lookup`
+//! merges the entries of several files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -11,18 +12,18 @@ use super::segment::FileId;
 use super::sums::{Dimension, Figures, LABELS_OF_FILE_MAX};
 use super::types::hash16;
 
-/// The orders in which records are found.
+/// The sort orders in which records can be looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
-    /// conversation 8
+    /// Keyed by conversation ID (8 bytes).
     Id = 1,
-    /// sealed 8, conversation 8
+    /// Keyed by seal index (8 bytes) and conversation ID (8 bytes).
     Order = 2,
-    /// closed 6, conversation 8
+    /// Keyed by close time (6 bytes) and conversation ID (8 bytes).
     Time = 3,
-    /// hash of the customer 8, closed 6, conversation 8
+    /// Keyed by customer hash (8 bytes), close time (6 bytes) and conversation ID (8 bytes).
     Customer = 4,
-    /// hash of the agent 8, closed 6, conversation 8
+    /// Keyed by agent hash (8 bytes), close time (6 bytes) and conversation ID (8 bytes).
     Agent = 5,
 }
 
@@ -35,7 +36,7 @@ impl Table {
         Self::Agent,
     ];
 
-    /// Bytes of a key.
+    /// Returns the size of this table's keys in bytes.
     pub fn key_bytes(self) -> usize {
         match self {
             Self::Id => 8,
@@ -45,7 +46,7 @@ impl Table {
         }
     }
 
-    /// Bytes of an entry: its key and its place.
+    /// Returns the size of this table's entries in bytes: the key plus the record location.
     pub fn entry_bytes(self) -> usize {
         self.key_bytes() + PLACE_BYTES
     }
@@ -55,27 +56,27 @@ impl Table {
     }
 }
 
-/// Where a record stands in its file.
+/// The location of a record in its segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Of the frame of its block.
+    /// The file offset of the frame that contains the record's block.
     pub offset: u32,
-    /// Its number in the block.
+    /// The record's position within the block, starting at 0.
     pub number: u8,
 }
 
 const PLACE_BYTES: usize = 5;
 const ENTRY_BYTES_MAX: usize = 22 + PLACE_BYTES;
-/// Milliseconds of 6 bytes: some 8,900 years.
+/// The largest timestamp that fits in 6 bytes of milliseconds, about 8,900 years.
 const MS_MAX: u64 = (1 << 48) - 1;
 
-/// The bytes of an entry, zeros behind them.
+/// A fixed-size buffer that holds one entry, padded with zeros.
 pub type Slot = [u8; ENTRY_BYTES_MAX];
 
-/// A record that a lookup has come upon.
+/// A decoded index entry that matched a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hit {
-    /// What the table orders by first: conversation, sealed, or closed.
+    /// The table's primary sort value: the conversation ID, seal index or close time.
     pub major: u64,
     pub conversation: u64,
     pub file: FileId,
@@ -83,13 +84,13 @@ pub struct Hit {
 }
 
 impl Hit {
-    /// Records of all cells in one order.
+    /// Returns a sort key that orders records across all cells.
     pub fn rank(&self) -> (u64, u64, u32) {
         (self.major, self.conversation, self.file.cell)
     }
 }
 
-/// The hash by which a customer or an agent is looked up.
+/// Returns the hash under which a customer or agent is indexed.
 pub fn name_hash(name: &[u8]) -> [u8; 8] {
     let hash = hash16(&[name]);
     let mut cut = [0; 8];
@@ -97,7 +98,7 @@ pub fn name_hash(name: &[u8]) -> [u8; 8] {
     cut
 }
 
-/// A key of `table` out of its parts.
+/// Encodes a key of `table` from its components.
 pub fn key(table: Table, hash: Option<[u8; 8]>, major: u64, conversation: u64) -> Vec<u8> {
     let mut key = Vec::with_capacity(ENTRY_BYTES_MAX);
     if let (Table::Customer | Table::Agent, Some(hash)) = (table, hash) {
@@ -114,7 +115,7 @@ pub fn key(table: Table, hash: Option<[u8; 8]>, major: u64, conversation: u64) -
     key
 }
 
-/// What an entry of `table` in `file` says; `None` if it has another length.
+/// Decodes an entry of `table` in `file`. Returns `None` if the entry is too short.
 pub fn hit(table: Table, file: FileId, entry: &[u8]) -> Option<Hit> {
     let entry = entry.get(..table.entry_bytes())?;
     let (key, place) = entry.split_at(table.key_bytes());
@@ -142,7 +143,7 @@ pub fn hit(table: Table, file: FileId, entry: &[u8]) -> Option<Hit> {
     })
 }
 
-/// The key before `key` among keys of its length; `None` before the first.
+/// Returns the preceding key of the same length, or `None` if `key` is all zeros.
 pub fn key_before(key: &[u8]) -> Option<Vec<u8>> {
     let mut previous = key.to_vec();
     for byte in previous.iter_mut().rev() {
@@ -154,10 +155,10 @@ pub fn key_before(key: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// What the records of one file add up to, by label.
+/// Report totals for the records of one file, by label.
 pub type Sums = BTreeMap<(Dimension, String), Figures>;
 
-/// All entries of one file in memory.
+/// The in-memory index entries and report totals of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entries {
     sets: [BTreeSet<Slot>; 5],
@@ -166,7 +167,7 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// Takes a record in.
+    /// Adds a record to every table and to the report totals.
     pub fn insert(&mut self, kept: &Kept, place: Place) {
         for (table, slot) in slots(kept, place) {
             self.sets[table.slot()].insert(slot);
@@ -178,7 +179,8 @@ impl Entries {
                 let figures = self.sums.entry(of).or_default();
                 figures.add(&kept.record.facts, label.handle_ms);
             } else if others.insert(label.of) {
-                // However many of its names have no room, it is one conversation.
+                // Count the conversation once in the overflow bucket, however many of its labels
+                // exceed the limit.
                 let figures = self.sums.entry((label.of, String::new())).or_default();
                 figures.add(&kept.record.facts, label.handle_ms);
             }
@@ -186,7 +188,9 @@ impl Entries {
         self.records += 1;
     }
 
-    /// Whether a file has sums for one more name. Topics and attributes are written by clients: they leave room for all others.
+    /// Returns true if the file can track totals for one more label of this dimension. Clients
+    /// choose topics and attributes, so those have lower limits that leave space for the other
+    /// dimensions.
     fn has_room_for(&self, of: Dimension) -> bool {
         let names = || {
             let from_here = self.sums.range((of, String::new())..);
@@ -199,19 +203,19 @@ impl Entries {
         }
     }
 
-    /// The first entry that sealed a record.
+    /// Returns the lowest seal index of any record in the file.
     pub fn oldest(&self, file: FileId) -> Option<u64> {
         let first = self.of(Table::Order).next()?;
-        hit(Table::Order, file, first).map(|hit| hit.major)
+        hit(Table::Order, file, first).map(|entry| entry.major)
     }
 
-    /// The last entry that sealed a record.
+    /// Returns the highest seal index of any record in the file.
     pub fn newest(&self, file: FileId) -> Option<u64> {
         let last = self.of(Table::Order).next_back()?;
-        hit(Table::Order, file, last).map(|hit| hit.major)
+        hit(Table::Order, file, last).map(|entry| entry.major)
     }
 
-    /// The entries of `table`, in order.
+    /// Iterates over the entries of `table` in key order.
     pub fn of(&self, table: Table) -> impl DoubleEndedIterator<Item = &[u8]> + '_ {
         let bytes = table.entry_bytes();
         self.sets[table.slot()]
@@ -219,7 +223,7 @@ impl Entries {
             .map(move |slot| &slot[..bytes])
     }
 
-    /// The entries of `table` whose keys lie in `keys`, in order.
+    /// Iterates in key order over the entries of `table` whose keys are in `keys`.
     pub fn within(
         &self,
         table: Table,
@@ -229,7 +233,7 @@ impl Entries {
         let (mut low, mut high) = ([0; ENTRY_BYTES_MAX], [0xff; ENTRY_BYTES_MAX]);
         low[..keys.start().len()].copy_from_slice(keys.start());
         high[..keys.end().len()].copy_from_slice(keys.end());
-        // An empty range of a tree must not be asked for backwards.
+        // `BTreeSet::range` panics if the start is greater than the end.
         let range = (low <= high).then(|| self.sets[table.slot()].range(low..=high));
         range.into_iter().flatten().map(move |slot| &slot[..bytes])
     }
@@ -267,13 +271,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_one_of_its_length_before_it() {
+    fn key_before_returns_preceding_key_of_same_length() {
         assert_eq!(key_before(&[2, 0]), Some(vec![1, 0xff]));
         assert_eq!(key_before(&[0, 0]), None);
     }
 
     #[test]
-    fn a_key_orders_as_its_numbers_do() {
+    fn key_byte_order_matches_numeric_order() {
         for table in Table::ALL {
             let hash = Some([7; 8]);
             assert_eq!(key(table, hash, 1, 1).len(), table.key_bytes());

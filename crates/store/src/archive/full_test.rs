@@ -1,4 +1,5 @@
-//! Claims about an archive whose disk is full, with an index that breaks for ever where it meets that.
+//! Tests of the archive on a full disk, using an index that fails if it is written while the disk
+//! is full.
 
 use std::io;
 
@@ -10,10 +11,10 @@ use super::archive_test::{CELL, SMALL, chain, dir, env, folded, records};
 use super::*;
 
 const CAPACITY_BYTES: u64 = 16 << 10;
-/// What the index wants to have free.
+/// The free space that the test index requires, in bytes.
 const ROOM_BYTES: u64 = 2 << 10;
 
-/// Indexes in memory that fail as sled does on a full disk.
+/// Opens in-memory indexes that fail on a full disk, as sled does.
 struct OnDisk(MemoryDisk);
 
 struct IndexOnDisk {
@@ -88,7 +89,7 @@ async fn open(disk: &MemoryDisk, archive_max_bytes: u64) -> Archive {
     opened.unwrap().0
 }
 
-/// Appends until there is no room; how many records are there.
+/// Appends records until the disk is full and returns how many were stored.
 async fn fill(archive: &Archive) -> u64 {
     for n in (1..).step_by(2) {
         match archive.append(records(n..n + 2)).await {
@@ -100,7 +101,8 @@ async fn fill(archive: &Archive) -> u64 {
     0
 }
 
-/// Of the cell nothing is spared but what was sealed last.
+/// Returns a retention policy that protects only the four most recently sealed records from
+/// eviction.
 fn keep(count: u64) -> Vec<Keep> {
     vec![Keep {
         cell: CELL,
@@ -112,14 +114,14 @@ fn keep(count: u64) -> Vec<Keep> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_breaks_no_index_and_what_is_dropped_makes_room() {
+async fn full_disk_does_not_break_the_index_and_pruning_frees_space() {
     let disk = MemoryDisk::default();
     disk.faults(|faults| faults.capacity_bytes = Some(CAPACITY_BYTES));
     let archive = open(&disk, CAPACITY_BYTES / 2).await;
     let count = fill(&archive).await;
     assert!(count > 20, "{count}");
     let all = folded(&records(1..count + 1));
-    assert_eq!(chain(&archive).await.unwrap(), all, "everything is found");
+    assert_eq!(chain(&archive).await.unwrap(), all, "all records should be found");
     assert_eq!(archive.status().await.set_aside, 0);
     let pruned = archive.prune(keep(count)).await.unwrap();
     assert!(pruned.files > 0);
@@ -132,13 +134,13 @@ async fn a_full_disk_breaks_no_index_and_what_is_dropped_makes_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn files_are_dropped_on_a_full_disk_that_takes_no_index() {
+async fn files_are_pruned_when_the_disk_is_too_full_for_an_index() {
     let disk = MemoryDisk::default();
     disk.faults(|faults| faults.capacity_bytes = Some(CAPACITY_BYTES));
     let archive = open(&disk, u64::MAX).await;
     let count = fill(&archive).await;
     archive.close().await;
-    // Its index was in memory: it is to be built, and cannot be.
+    // The index was in memory, so it must be rebuilt, but the disk has no space for that.
     let archive = open(&disk, CAPACITY_BYTES / 2).await;
     assert_ne!(archive.status().await.index, IndexState::Whole);
     let pruned = archive.prune(keep(count)).await.unwrap();

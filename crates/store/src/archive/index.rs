@@ -1,6 +1,8 @@
-//! An opened index, which may fail, panic or hang at any call.
-//! Promise: whatever it does, the caller gets an answer or an [`IndexFault`] within [`CALL_MAX`].
-//! Not here: what an index is (`runtime::index`), what the bytes mean (`pages`), what is done about a fault (`rebuild`).
+//! A wrapper that guards against an index that may fail, panic or hang on any call.
+//!
+//! The caller always gets a result or an [`IndexFault`] within [`CALL_TIMEOUT`]. The index
+//! interface is in `platform::index`, the stored format is in `pages`, and fault recovery is in
+//! `index_builder`.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,27 +14,27 @@ use parking_lot::Mutex;
 use runtime::Compute;
 use runtime::index::{Index, IndexFault, OpenIndex};
 
-/// How long one call may take before the index counts as hung: a thousand times what the largest
-/// batch takes, that of a whole file.
+/// Time after which a call counts as hung. It is a thousand times the duration of the largest
+/// batch, which indexes a whole file.
 pub const CALL_MAX: Duration = Duration::from_secs(30);
 
-/// How long a broken index may take to close before it is left to its thread.
+/// How long to wait for a broken index to close before abandoning its thread.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
-/// One opened index and the thread of its calls. Cheap to clone.
+/// An open index and the thread that runs its calls. Cheap to clone.
 ///
-/// The calls have a pool of their own: they wait for a disk, which those of `Compute` at large must
-/// not, and the disk's thread would let every reader wait while a run of some megabytes is written.
+/// Index calls have a dedicated pool. They block on disk I/O, which the shared `Compute` pool must
+/// not do, and on the disk thread a write of several megabytes would delay every reader.
 #[derive(Clone)]
 pub struct Opened {
     compute: Compute,
     index: Arc<Mutex<Option<Box<dyn Index>>>>,
-    /// Tells this index from the one before.
+    /// Distinguishes this index from the ones that it replaced.
     pub generation: u64,
 }
 
 impl Opened {
-    /// Opens the index below `dir`.
+    /// Opens the index in `dir`.
     pub async fn open(
         opener: &Arc<dyn OpenIndex>,
         dir: &Path,
@@ -54,7 +56,7 @@ impl Opened {
         Ok(opened)
     }
 
-    /// The same, after what is below `dir` has been moved away.
+    /// Sets aside the existing index in `dir` and opens an empty one.
     pub async fn replace(
         opener: &Arc<dyn OpenIndex>,
         dir: &Path,
@@ -80,12 +82,12 @@ impl Opened {
         let index = self.index.clone();
         self.guarded(CALL_MAX, move || match index.lock().as_mut() {
             Some(index) => job(index.as_mut()),
-            None => Err(IndexFault::Failed("it is closed".to_owned())),
+            None => Err(IndexFault::Failed("the index is closed".to_owned())),
         })
         .await
     }
 
-    /// Closes the index. One that hangs is left to its thread.
+    /// Closes the index. If closing hangs, the index's thread is abandoned.
     pub async fn close(&self) -> Result<(), IndexFault> {
         let index = self.index.clone();
         self.guarded(CLOSE_MAX, move || {
@@ -105,7 +107,7 @@ impl Opened {
         match tokio::time::timeout(at_most, self.compute.run(guarded)).await {
             Err(_) => Err(IndexFault::Hung),
             Ok(Ok(outcome)) => outcome,
-            // What it said may be a customer's key.
+            // Drop the panic message, because it may contain a customer key.
             Ok(Err(_said)) => Err(IndexFault::Panicked),
         }
     }

@@ -1,7 +1,9 @@
-//! Lookups: entries of all files, in memory and in the index, merged into one order.
-//! Promise: an answer is complete at one moment between call and return; an index that turns out broken
-//! is set aside and the lookup goes on with the next one.
-//! Not here: reading the records (`reader`).
+//! Index lookups: merges the entries of all files, both in memory and in the index, into one sorted
+//! result.
+//!
+//! A result is complete as of one instant between call and return. If the index turns out to be
+//! broken, it is set aside and the lookup retries with its replacement. `reader` reads the records
+//! themselves.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,36 +17,36 @@ use super::pages::{Mark, Sheet, Span};
 use super::segment::FileId;
 use super::types::ArchiveError;
 
-/// How often a lookup begins again because a file or the index changed under it: more than that is a
-/// rebuild that the caller should know of.
+/// Maximum number of attempts when a file or the index changes during a lookup. After that the
+/// lookup reports a rebuild to the caller.
 const TRIES_MAX: usize = 4;
 
-/// The order of an answer.
+/// The sort direction of a lookup's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Up,
     Down,
 }
 
-/// What is looked for.
+/// A range query over one index table.
 #[derive(Clone, Debug)]
 pub struct Query {
     pub table: Table,
-    /// Of the customer or agent.
+    /// The hash of the customer or agent, for the tables that are keyed by one.
     pub hash: Option<[u8; 8]>,
     pub cell: Option<u32>,
-    /// (major, conversation) of the smallest and largest key, both included.
+    /// The smallest key as `(major, conversation)`. Both `low` and `high` are inclusive.
     pub low: (u64, u64),
     pub high: (u64, u64),
-    /// Only what ranks below this.
+    /// If set, only hits whose sort key is less than this one are returned.
     pub before: Option<(u64, u64, u32)>,
     pub direction: Direction,
-    /// Different records wanted.
+    /// The maximum number of distinct records to return.
     pub limit: usize,
 }
 
 impl Query {
-    /// All places of one conversation.
+    /// Returns a query for all stored copies of one conversation.
     pub fn of_conversation(cell: u32, conversation: u64) -> Self {
         Self {
             table: Table::Id,
@@ -67,7 +69,7 @@ impl Query {
             && customer.is_none_or(|hash| mark.customers.may_hold(&hash))
     }
 
-    /// The keys wanted of `file`.
+    /// Returns the key range to read from `file`, or `None` if it is empty.
     fn keys(&self, file: FileId) -> Option<RangeInclusive<Vec<u8>>> {
         let low = key(self.table, self.hash, self.low.0, self.low.1);
         let mut high = key(self.table, self.hash, self.high.0, self.high.1);
@@ -125,7 +127,8 @@ impl Query {
         });
     }
 
-    /// Whether nothing in files from `span` on can come before what is wanted of `hits`.
+    /// Returns true if `hits` already holds `limit` records that sort before anything in `span`, so
+    /// the remaining files can be skipped.
     fn is_settled(&self, hits: &[Hit], span: Span) -> bool {
         let ahead = hits.iter().filter(|hit| match self.direction {
             Direction::Up => hit.major < span.min,
@@ -135,7 +138,7 @@ impl Query {
         records.len() >= self.limit
     }
 
-    /// Cuts `hits` to those of the first `limit` records; copies of one record stay together.
+    /// Sorts `hits` and truncates it to the first `limit` records, keeping all copies of each.
     fn cut(&self, hits: &mut Vec<Hit>) {
         self.sort(hits);
         let mut records = 0;
@@ -150,7 +153,7 @@ impl Query {
     }
 }
 
-/// Where one query must still look.
+/// A query in progress: the hits from memory and the indexed files that remain to be searched.
 struct Plan {
     query: Query,
     hits: Vec<Hit>,
@@ -179,7 +182,7 @@ impl Plan {
 }
 
 impl Core {
-    /// The hits of each query, in its order.
+    /// Runs the queries and returns the sorted hits of each.
     pub async fn look_up(
         self: &Arc<Self>,
         queries: Vec<Query>,
@@ -231,7 +234,7 @@ impl Core {
         Some((index, plans.collect()))
     }
 
-    /// Whether a file was dropped or indexed anew since `marks` were read.
+    /// Returns true if `file` was removed or reindexed since `summaries` was read.
     fn has_changed(&self, file: u64, marks: &[(FileId, Arc<Mark>)]) -> bool {
         let file = FileId::unpacked(file);
         let state = self.state.lock();

@@ -1,4 +1,4 @@
-//! A disk that says that it has written something, and has written something else; and one that cannot read some of it.
+//! Tests with a disk that silently corrupts writes or fails to read a range of bytes.
 
 use std::io;
 use std::ops::Range;
@@ -19,7 +19,7 @@ struct LyingDisk {
     bad: Bad,
 }
 
-/// Bytes of the first segment that cannot be read.
+/// The byte range of the first segment that fails to read.
 type Bad = Arc<Mutex<Range<u64>>>;
 
 struct LyingFile {
@@ -112,7 +112,7 @@ impl DiskFile for LyingFile {
 }
 
 #[tokio::test]
-async fn what_is_not_read_back_as_it_was_written_does_not_count() {
+async fn append_fails_if_read_back_differs() {
     let disk = MemoryDisk::default();
     let lies = Arc::new(AtomicBool::new(false));
     let lying = LyingDisk {
@@ -140,7 +140,7 @@ async fn what_is_not_read_back_as_it_was_written_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_disk_goes_on_failing_to_read_is_damaged_and_made_good() {
+async fn persistently_unreadable_data_is_reported_as_damaged_and_repairable() {
     let bad = Bad::default();
     let env = Env {
         disk: Arc::new(LyingDisk {
@@ -157,19 +157,19 @@ async fn what_the_disk_goes_on_failing_to_read_is_damaged_and_made_good() {
     for record in &all {
         archive.append(vec![record.clone()]).await.unwrap();
     }
-    // In the first block, behind its head.
+    // Fail a byte inside the first block, after its frame header.
     *bad.lock() = 100..101;
     let found = archive.get(CELL, 1).await;
     assert!(matches!(found, Err(ArchiveError::Damaged { .. })));
     let second = archive.get(CELL, 2).await.unwrap();
-    assert_eq!(second.as_ref(), Some(&all[1]), "its neighbour is whole");
+    assert_eq!(second.as_ref(), Some(&all[1]), "the next record should be intact");
     let missing = chain(&archive).await.unwrap_err();
     assert!(matches!(missing, ChainError::Missing { at, .. } if at == all[0].sealing()));
     archive.append(all.clone()).await.unwrap();
     archive.append(all.clone()).await.unwrap();
     assert_eq!(chain(&archive).await.unwrap(), folded(&all));
     archive.close().await;
-    // In the head of the segment.
+    // Fail a byte in the segment header.
     *bad.lock() = 0..1;
     let (archive, report) = open().await.unwrap();
     let said = |notice: &ArchiveNotice| matches!(notice, ArchiveNotice::Damaged(_));

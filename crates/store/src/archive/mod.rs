@@ -1,12 +1,17 @@
-//! The archive of closed conversations: segment files per cell and day, and an index into them.
-//! Promise: what `append` reported is durable and was read back; a record is served only with the hash
-//! that it was archived with; whatever happens to the index, no record is lost by it.
-//! Not here: what a record means, when to archive, fetch or prune (the node), what replicas agree on.
+//! The archive of closed conversations: append-only segment files per cell and day, plus an index.
 //!
-//! A segment is written to from its first batch until it is full or another one is needed. Until then
-//! its entries are in memory; then they go into the index as one run, with a mark that says up to which
-//! byte of which file they hold. So each file is found in one place, and what the index lacks after a
-//! crash is read from the files that its marks do not cover.
+//! When `append` succeeds, its records are durable and have been read back and compared. A record
+//! is served only if it matches the hash that it was archived with. The index is derived data, so
+//! no index failure can lose a record. This module treats record content as opaque; the `archive`
+//! crate decides when to archive, fetch and prune, and makes replicas agree.
+//!
+//! A segment receives batches until it is full or a different one is needed. Until then its index
+//! entries are kept in memory. They are then written to the index in one batch, with a summary that
+//! records how many bytes of the file they cover. Each file is therefore looked up in one location,
+//! and after a crash any file without a matching summary is rescanned.
+//!
+//! A record's *seal index* is the Raft log index of the entry that sealed the conversation. *Seal
+//! order* sorts by seal index and then by conversation ID.
 
 mod block;
 mod builder;
@@ -50,16 +55,17 @@ pub use types::{
     Pruned, Record, Scrubbed, Sealed, Sealing, Within, blob_hash, chain_step,
 };
 
-/// Operations that wait for the archive's task: one of each cell, a repair of each, and a prune.
-/// Full means that callers wait.
+/// Capacity of the writer task's queue: enough for one append and one repair per cell, plus a
+/// prune. Callers wait when it is full.
 const WAITING_OPERATIONS_MAX: usize = 64;
-/// Bytes of segments that `open` waits to see indexed: what was written to when the process ended.
-/// More than that is built while the archive serves.
+/// Maximum number of unindexed segment bytes for which `open` waits. It covers the files that were
+/// being written when the process ended. A larger backlog is indexed in the background.
 const OPEN_BUILD_BYTES_MAX: u64 = 256 << 20;
-/// How long `open` waits for that at most.
+/// Maximum time that `open` waits for the index to be built.
 const OPEN_BUILD_WAIT: Duration = Duration::from_secs(30);
 
-/// The archive of a node. Cheap to clone. Its task ends when every clone is dropped.
+/// A handle to a node's archive. Cheap to clone. The writer task ends when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Archive {
     core: Arc<Core>,
@@ -67,9 +73,12 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Opens the archive in `dir`, made if missing, and starts its task on the lane `edge`. One process
-    /// at a time: the lock is the data directory's. An index that is missing, damaged or behind is
-    /// built from the files: waited for where that takes a second or two, else beside the service.
+    /// Opens the archive in `dir`, creating the directory if needed, and starts its writer task on
+    /// the `edge` executor.
+    ///
+    /// The caller must hold the data directory lock. A missing, damaged or outdated index is
+    /// rebuilt from the segment files. This call waits for a rebuild that takes a second or two; a
+    /// longer one continues in the background.
     pub async fn open(
         env: &Env,
         dir: &Path,
@@ -81,12 +90,14 @@ impl Archive {
         let unindexed = core.state.lock().unindexed_bytes();
         if unindexed <= OPEN_BUILD_BYTES_MAX {
             let mut whole = core.whole.subscribe();
-            // Late is no error: the archive then opens while its index is being built.
+            // A timeout is not an error: the archive opens and the rebuild continues in the
+            // background.
             drop(tokio::time::timeout(OPEN_BUILD_WAIT, whole.wait_for(|whole| *whole)).await);
         }
         let (mail, receiver) = bounded("archive", WAITING_OPERATIONS_MAX);
         let writer = Writer::new(core.clone(), receiver);
-        // A panic closes the mailbox: callers are told so, and what was appended stays.
+        // A panic closes the request queue, so callers get `ArchiveError::Closed`. Appended records
+        // are unaffected.
         supervise(&env.edge, "archive", writer.run(), || {}).detach();
         let report = {
             let state = core.state.lock();
@@ -100,17 +111,22 @@ impl Archive {
         Ok((Self { core, mail }, report))
     }
 
-    /// Archives `records`: when it returns they are durable, read back and compared. One that is there
-    /// with the same blob is passed over; with another blob it is a [`ArchiveError::Conflict`]; a
-    /// damaged one gives way. At most [`APPEND_RECORDS_MAX`] records and [`APPEND_BYTES_MAX`]. After an
-    /// error some of them may be there; append them again.
+    /// Archives `records`. On success they are durable and have been read back and compared.
+    ///
+    /// The call is idempotent: a record that is already stored with the same blob is skipped, and a
+    /// damaged copy is replaced. A different blob for the same conversation is an
+    /// [`ArchiveError::Conflict`]. A batch is limited to [`APPEND_RECORDS_MAX`] records and
+    /// [`APPEND_BYTES_MAX`] bytes. After an error some records may have been stored; retry the
+    /// whole batch.
     pub async fn append(&self, records: Vec<Record>) -> Result<(), ArchiveError> {
         self.ask(|answer| Mail::Append(records, answer)).await
     }
 
-    /// Has records give way that are damaged or not of the agreed history: those of `cell` from `from`
-    /// to `to`, both included, that are there now. They are never served again, and can be archived
-    /// again. Their bytes go with their files.
+    /// Discards the currently stored records of `cell` from `from` to `to`, inclusive.
+    ///
+    /// Use this for records that are damaged or differ from the history that the replicas agreed
+    /// on. Discarded records are never served again, and the same conversations can be archived
+    /// again. Their disk space is reclaimed when their files are pruned.
     pub async fn discard(&self, cell: u32, from: Sealing, to: Sealing) -> Result<(), ArchiveError> {
         let mail = |answer| Mail::Discard {
             cell,
@@ -121,29 +137,32 @@ impl Archive {
         self.ask(mail).await
     }
 
-    /// Notes durably that what was sealed in `cell` up to an entry is not kept for lack of room, as if it had been dropped
-    /// here. What is here of it stays until it is pruned.
+    /// Durably marks the records of `cell` sealed up to log index `upto` as evicted for lack of
+    /// space, as if this node had pruned them. Any that are stored here remain until they are
+    /// pruned.
     pub async fn forgo(&self, cell: u32, upto: u64) -> Result<(), ArchiveError> {
         self.ask(|answer| Mail::Forgo { cell, upto, answer }).await
     }
 
-    /// Drops files of which nothing is kept any longer, then those sealed first while all files together
-    /// exceed `archive_max_bytes`. Cells that are not named keep everything, and as long as there are files of one,
-    /// nothing goes for lack of room.
+    /// Deletes files that contain only expired records, then evicts the oldest files while the
+    /// total size exceeds `archive_max_bytes`.
+    ///
+    /// Cells without a retention policy keep all their files, and while any such cell has files,
+    /// nothing is evicted for lack of space.
     pub async fn prune(&self, keeps: Vec<Keep>) -> Result<Pruned, ArchiveError> {
         self.ask(|answer| Mail::Prune { keeps, answer }).await
     }
 
-    /// Brings the index up to date and ends the task. Later operations fail.
+    /// Flushes all pending entries to the index and stops the writer task. Later operations fail.
     pub async fn close(&self) {
         let (answer, closed) = oneshot::channel();
         if self.mail.send(Mail::Close(answer)).await.is_ok() {
-            // An error means that the task has ended already.
+            // An error means that the task has already ended.
             let _ = closed.await;
         }
     }
 
-    /// How the archive is.
+    /// Returns the archive's size, index state and damage counters.
     pub async fn status(&self) -> ArchiveStatus {
         let index = self.core.state.lock().index.clone();
         let mut bytes = 0;
@@ -160,7 +179,8 @@ impl Archive {
         self.core.status(bytes)
     }
 
-    /// What was put right since the last call, opening included; the last 64.
+    /// Returns and clears the recovery and damage notices since the last call, including those from
+    /// opening. Only the last 64 are kept.
     pub fn notices(&self) -> Vec<ArchiveNotice> {
         self.core.state.lock().notices.drain(..).collect()
     }

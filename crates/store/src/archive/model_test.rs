@@ -1,6 +1,7 @@
-//! Random histories with crashes, against a model.
-//! Claim: what was acknowledged is there until it is discarded or pruned, whatever happened; what is
-//! there was submitted, and has been neither.
+//! Model-based tests that run random operation sequences with crashes.
+//!
+//! Every acknowledged record must be present until it is discarded or pruned. Every present record
+//! must have been submitted, and neither discarded nor pruned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +67,7 @@ struct World {
     disk: MemoryDisk,
     archive: Archive,
     acknowledged: Records,
-    /// Submitted when the power went.
+    /// Records whose append was interrupted by a power loss. They may or may not be stored.
     perhaps: Records,
     next: u64,
 }
@@ -90,7 +91,7 @@ impl World {
         (from..self.next)
             .map(|n| Record {
                 cell,
-                // Some entries seal several.
+                // Some log entries seal several conversations.
                 sealed: n / 3 * 3,
                 closed_wall_ms: START_MS + day * DAY_MS + n % 50,
                 blob: Bytes::from(vec![n as u8; bytes + n as usize % 40]),
@@ -144,7 +145,8 @@ impl World {
         }
     }
 
-    /// What is kept no longer goes with its file, as soon as all of that may go.
+    /// Prunes the archive and updates the model. An expired record is removed only when its whole
+    /// file has expired.
     async fn prune(&mut self, cell: u32, share: u64) {
         let after = self.next * share / 101;
         let keep = Keep {
@@ -200,7 +202,7 @@ impl World {
         self.archive = archive;
         let torn = |notice: &ArchiveNotice| matches!(notice, ArchiveNotice::TornTailCut { .. });
         assert!(report.notices.iter().all(torn), "{report:?}");
-        // What came through without having been acknowledged stays from now on.
+        // An unacknowledged record that survived the crash must remain from now on.
         for (key, record) in std::mem::take(&mut self.perhaps) {
             if self.archive.get(key.0, key.1).await.unwrap().is_some() {
                 self.acknowledged.insert(key, record);
@@ -290,7 +292,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_acknowledged_is_there_until_it_is_discarded_or_pruned(steps in steps()) {
+    fn acknowledged_records_remain_until_discarded_or_pruned(steps in steps()) {
         run(async {
             let mut world = World::new().await;
             for step in steps {

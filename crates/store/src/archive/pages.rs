@@ -1,13 +1,15 @@
-//! How the entries of a file lie in the index: pages of sorted entries, and a mark that says how far
-//! they hold.
-//! Promise: a page that is missing, damaged or another's is a fault, never an empty answer.
-//! Not here: the ordered map that keeps them (`index`).
+//! The index format: for each file, pages of sorted entries and a summary of what they cover.
 //!
-//! A page is one value of the map, under `table 1 | file 8 | its first entry`:
-//! `crc32c u32 | length of the bound u8 | bound | entries`, where the bound is the first entry of the
-//! page that follows, so that a lost page shows. One entry a key instead costs sled 0.34 17 KB of memory
-//! and 1,377 bytes of disk for each conversation, and takes 11,000 conversations a second; pages of 4,000
-//! bytes take 186 bytes of disk and 700,000 conversations a second.
+//! Invariant: a page that is missing, damaged or stored under the wrong key causes a fault, never
+//! an empty result. `index` wraps the ordered map that stores the pages.
+//!
+//! A page is one value in the map. Its key is `table 1 | file 8 | first entry`, and its value is
+//! `crc32c u32 | bound length u8 | bound | entries`. The bound is the first entry of the next page,
+//! which makes a lost page detectable.
+//!
+//! Entries are batched into pages for efficiency. With one key per entry, sled 0.34 uses 17 KB of
+//! memory and 1,377 bytes of disk per conversation and indexes 11,000 conversations per second.
+//! With 4,000-byte pages it uses 186 bytes of disk and indexes 700,000 per second.
 
 use std::ops::RangeInclusive;
 
@@ -19,23 +21,23 @@ use super::entries::{Entries, Sums, Table, hit};
 use super::segment::FileId;
 use super::sums::Figures;
 
-/// Bytes of the entries of a page.
+/// Maximum total size of the entries in one page, in bytes.
 const PAGE_BYTES: usize = 4_000;
-/// The version of marks and pages; another one is built anew.
+/// The format version of summaries and pages. An index with any other version is rebuilt.
 const FORMAT: u8 = 3;
-/// The first byte of a mark's key, below every table's.
+/// The first byte of every summary key. It sorts before all table prefixes.
 pub const MARKS: u8 = 0;
-/// Bits of the filter for each customer: one in a hundred absent ones is looked up in vain.
+/// Bloom filter bits per customer, for a false positive rate of about 1%.
 const FILTER_BITS: usize = 10;
 const FILTER_PROBES: u64 = 5;
 
-/// What the index knows of one file.
+/// The summary of one indexed file: covered length, key ranges, customer filter and report totals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// The file's length up to which the entries hold.
+    /// The number of bytes of the file that the index entries cover.
     pub bytes: u64,
     pub records: u32,
-    /// Smallest and largest value.
+    /// The smallest and largest conversation ID in the file.
     pub conversations: Span,
     pub sealed: Span,
     pub closed: Span,
@@ -43,7 +45,7 @@ pub struct Mark {
     pub sums: Sums,
 }
 
-/// Smallest and largest of some values.
+/// The minimum and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub min: u64,
@@ -51,7 +53,7 @@ pub struct Span {
 }
 
 impl Default for Span {
-    /// Of no values.
+    /// Returns the empty range, which overlaps nothing.
     fn default() -> Self {
         Self {
             min: u64::MAX,
@@ -77,7 +79,7 @@ impl Span {
     }
 }
 
-/// Says of a customer's hash that it is absent, or may be there.
+/// A Bloom filter over the customer hashes of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     bits: Bytes,
@@ -109,7 +111,7 @@ impl Filter {
 }
 
 impl Mark {
-    /// The mark of a file of which `entries` cover `bytes`.
+    /// Builds the summary of a file whose first `bytes` bytes are covered by `entries`.
     pub fn of(file: FileId, entries: &Entries, bytes: u64) -> Self {
         Self {
             bytes,
@@ -122,7 +124,7 @@ impl Mark {
         }
     }
 
-    /// Where the values lie that `table` orders by first.
+    /// Returns the range of the primary sort value of `table` in this file.
     pub fn span(&self, table: Table) -> Span {
         match table {
             Table::Id => self.conversations,
@@ -131,12 +133,12 @@ impl Mark {
         }
     }
 
-    /// The key of a file's mark.
+    /// Returns the index key under which the summary of `file` is stored.
     pub fn key(file: FileId) -> Vec<u8> {
         prefix(MARKS, file)
     }
 
-    /// The mark as a value of the index.
+    /// Serializes the summary as an index value, with a checksum that also covers `key`.
     pub fn encode(&self, key: &[u8]) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.push(FORMAT);
@@ -160,7 +162,8 @@ impl Mark {
         out
     }
 
-    /// Reads a mark and whose it is.
+    /// Deserializes a summary and its file ID. Returns `None` if it is damaged or has a different
+    /// format version.
     pub fn decode(key: &[u8], value: &[u8]) -> Option<(FileId, Self)> {
         let file = FileId::unpacked(u64::from_be_bytes(key.get(1..)?.try_into().ok()?));
         let mut from = Bytes::copy_from_slice(unseal(key, value)?);
@@ -176,7 +179,7 @@ impl Mark {
             span.min = get_number(&mut from)?;
             span.max = get_number(&mut from)?;
         }
-        // Copied: it is kept, and must not keep the whole value in memory.
+        // Copy the filter, so that the long-lived summary does not keep the whole value in memory.
         mark.customers.bits = Bytes::copy_from_slice(&get_bytes(&mut from)?);
         for _ in 0..get_number(&mut from)? {
             let of = get_dimension(&mut from)?;
@@ -191,14 +194,14 @@ impl Mark {
     }
 }
 
-/// What all keys of one table and file begin with.
+/// Returns the key prefix shared by all pages of one table and file.
 pub fn prefix(table: u8, file: FileId) -> Vec<u8> {
     let mut prefix = vec![table];
     prefix.extend_from_slice(&file.packed().to_be_bytes());
     prefix
 }
 
-/// The pages of a file's entries, as keys and values.
+/// Splits the entries of a file into pages and returns them as key-value pairs.
 pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut all = Vec::new();
     for table in Table::ALL {
@@ -208,7 +211,7 @@ pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
             .chunks(PAGE_BYTES / table.entry_bytes())
             .map(|chunk| (chunk[0], chunk))
             .collect();
-        // The first page begins before every entry, so that each key has its page.
+        // The first page starts at the all-zero key, so that every possible key maps to a page.
         match starts.first_mut() {
             Some(start) => start.0 = &first,
             None => starts.push((&first, &[])),
@@ -229,7 +232,7 @@ pub fn pages(file: FileId, entries: &Entries) -> Vec<(Vec<u8>, Vec<u8>)> {
     all
 }
 
-/// Entries of one table in one file.
+/// Reads the index entries of one table for one file.
 #[derive(Clone, Copy)]
 pub struct Sheet<'a> {
     pub index: &'a dyn Index,
@@ -244,7 +247,8 @@ struct Page {
 }
 
 impl Sheet<'_> {
-    /// Calls `visit` with the entries whose keys lie in `keys`, in order, until it says false.
+    /// Calls `visit` in ascending order for each entry whose key is in `keys`, until it returns
+    /// false.
     pub fn up(
         self,
         keys: RangeInclusive<&[u8]>,
@@ -266,7 +270,8 @@ impl Sheet<'_> {
         }
     }
 
-    /// The same from the last to the first.
+    /// Calls `visit` in descending order for each entry whose key is in `keys`, until it returns
+    /// false.
     pub fn down(
         self,
         keys: RangeInclusive<&[u8]>,
@@ -296,7 +301,7 @@ impl Sheet<'_> {
         (low, high)
     }
 
-    /// The page in which `entry` would stand.
+    /// Reads and validates the page whose key range contains `entry`.
     fn page(self, entry: &[u8]) -> Result<Page, IndexFault> {
         let prefix = prefix(self.table as u8, self.file);
         let high = [&prefix, entry].concat();
@@ -325,7 +330,8 @@ impl Sheet<'_> {
     }
 }
 
-/// Fills in the checksum over key and value, for which four bytes stand at the front.
+/// Writes the checksum of the key and value into the first four bytes of `value`, which are
+/// reserved for it.
 fn seal(key: &[u8], value: &mut [u8]) {
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value[4..]);
     value[..4].copy_from_slice(&crc.to_le_bytes());

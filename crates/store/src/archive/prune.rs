@@ -1,8 +1,10 @@
-//! Pruning: files go whose records are kept no longer, then the oldest ones where there is no room.
-//! Promise: what goes is decided by the order of sealing alone, never by a clock; a file goes with its
-//! entries, also where no index can be written; what goes for lack of room goes with the whole range that it is
-//! of, and that is known after every crash, but for one on a disk that was full.
-//! Not here: when to prune, and what is kept (the node).
+//! Pruning: deletes files whose records have expired, then evicts the oldest files if the archive
+//! exceeds its size limit.
+//!
+//! Within a cell, seal order alone decides what is deleted, never the clock. A file's entries are
+//! dropped with it, even when the index cannot be written. Eviction always extends to the end of a
+//! verifiable range, and the eviction watermark survives a crash unless the disk was full. The
+//! `archive` crate decides when to prune and supplies the retention policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,48 +17,51 @@ use super::segment::FileId;
 use super::types::{ArchiveError, Keep, Pruned};
 use std::sync::Arc;
 
-/// What has been dropped so far.
+/// Running totals of the files deleted by one prune.
 #[derive(Default)]
 pub struct Dropped {
     pub pruned: Pruned,
     days: BTreeSet<u32>,
 }
 
-/// Files that go.
+/// The files that a prune will delete.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Doomed {
     pub files: BTreeSet<FileId>,
-    /// Up to where records of a cell go that there is no room for.
+    /// The new eviction watermark of each cell that loses records for lack of space.
     pub floors: BTreeMap<u32, u64>,
 }
 
 impl Archive {
-    /// The cells of which there are files.
+    /// Returns the cells that have files in the archive.
     pub fn cells(&self) -> BTreeSet<u32> {
         let state = self.core.state.lock();
         state.files.keys().map(|file| file.cell).collect()
     }
 
-    /// The last entry that sealed a record of `cell`; `None` while a file of it has not been looked at.
+    /// Returns the highest seal index stored for `cell`, or `None` while one of its files has not
+    /// been scanned yet.
     pub fn newest(&self, cell: u32) -> Option<u64> {
         let state = self.core.state.lock();
         let ours = state.files.iter().filter(|(id, _)| id.cell == cell);
         ours.map(|(id, file)| match &file.holds {
             Holds::Unindexed => file.newest(*id),
-            // One without a record that can be read.
+            // A file without any readable record counts as 0.
             Holds::Active(_) | Holds::Indexed(_) => Some(file.newest(*id).unwrap_or(0)),
         })
         .try_fold(0, |newest, found| Some(found?.max(newest)))
     }
 
-    /// For lack of room, records of `cell` that were sealed up to this entry were dropped; 0 for none.
+    /// Returns the eviction watermark of `cell`: records sealed up to this log index were evicted
+    /// for lack of space. Returns 0 if none were.
     pub fn dropped_upto(&self, cell: u32) -> u64 {
         let state = self.core.state.lock();
         state.floors.get(&cell).copied().unwrap_or_default()
     }
 
-    /// Bytes by which the files will exceed `archive_max_bytes` after they have been pruned, because what is
-    /// spared takes them; 0 for none, and as long as a cell is not named of which there are files.
+    /// Returns the number of bytes by which protected records will keep the archive above
+    /// `archive_max_bytes` after pruning. Returns 0 if the archive will fit, or if a cell with
+    /// files has no retention policy.
     pub fn over_cap(&self, keeps: &[Keep]) -> u64 {
         if !self.core.state.lock().all_named(keeps) {
             return 0;
@@ -71,13 +76,14 @@ impl Archive {
 }
 
 impl State {
-    /// Whether it is known of each cell with files what is kept of it.
+    /// Returns true if every cell that has files has a retention policy.
     fn all_named(&self, keeps: &[Keep]) -> bool {
         let named: BTreeSet<u32> = keeps.iter().map(|keep| keep.cell).collect();
         self.files.keys().all(|file| named.contains(&file.cell))
     }
 
-    /// The file of a cell whose newest record is the oldest, beside those in `doomed`.
+    /// Returns the cell's file with the lowest maximum seal index, and that index, ignoring files
+    /// already selected for deletion.
     fn oldest(&self, keep: &Keep, doomed: &BTreeSet<FileId>) -> Option<(FileId, u64)> {
         let files = self.files.iter();
         let ours = files.filter(|(id, _)| id.cell == keep.cell && !doomed.contains(id));
@@ -85,8 +91,9 @@ impl State {
         known.min_by_key(|(id, newest)| (*newest, *id))
     }
 
-    /// Whether a file of which no record can be read goes: when others of its cell go, and none of its day
-    /// or an earlier one stays.
+    /// Returns true if a file with no readable records should be deleted. That is the case when
+    /// other files of its cell are being deleted and no readable file of the same or an earlier day
+    /// remains.
     fn goes_with_others(&self, id: FileId, doomed: &BTreeSet<FileId>) -> bool {
         let stays = |(other, file): (&FileId, &FileState)| {
             let older = other.cell == id.cell && other.day <= id.day;
@@ -97,7 +104,7 @@ impl State {
 }
 
 impl FileState {
-    /// The last entry that sealed one of its records; `None` where that is not known.
+    /// Returns the highest seal index in the file, or `None` if it is unknown.
     pub fn newest(&self, id: FileId) -> Option<u64> {
         match &self.holds {
             Holds::Active(entries) => entries.newest(id),
@@ -106,7 +113,7 @@ impl FileState {
         }
     }
 
-    /// The first entry that sealed one of its records; `None` where that is not known.
+    /// Returns the lowest seal index in the file, or `None` if it is unknown.
     fn oldest(&self, id: FileId) -> Option<u64> {
         match &self.holds {
             Holds::Active(entries) => entries.oldest(id),
@@ -121,7 +128,8 @@ impl FileState {
 }
 
 impl Core {
-    /// Files that are kept no longer, and those for which there is no room.
+    /// Selects the files to delete: those that have expired, and those that must be evicted to meet
+    /// the size limit.
     pub fn doomed(&self, keeps: &[Keep]) -> Doomed {
         let state = self.state.lock();
         let mut doomed = Doomed::default();
@@ -139,14 +147,16 @@ impl Core {
         let bytes_of = |id: &FileId| state.files.get(id).map_or(0, |file| file.bytes);
         let all: u64 = state.files.values().map(|file| file.bytes).sum();
         let mut bytes = all - doomed.files.iter().map(bytes_of).sum::<u64>();
-        // What one cell has is not to give way for what another one would.
+        // Evict only when all policies are known, so that one cell does not lose records to make
+        // space for another cell's droppable files.
         let all_named = state.all_named(keeps);
         while all_named && bytes > self.options.archive_max_bytes {
             let heads = keeps.iter().filter_map(|keep| {
                 let (file, newest) = state.oldest(keep, &doomed.files)?;
                 (newest <= keep.spared_after).then_some((keep, file, newest))
             });
-            // Sealing is compared within one cell; between cells it is the day in the name.
+            // Seal indexes are comparable only within a cell. Across cells, compare the day in the
+            // file name.
             let Some((keep, _, newest)) = heads.min_by_key(|(_, file, _)| (file.day, *file)) else {
                 break;
             };
@@ -166,8 +176,10 @@ impl Core {
         doomed
     }
 
-    /// Drops a file that is not written to any more, then its entries. Those that stay in the index for lack of room belong
-    /// to no file, and go when another one takes its name or the index is opened.
+    /// Deletes a file that is no longer being written, and then its index entries.
+    ///
+    /// If the disk is too full to update the index, the orphaned entries are removed when the file
+    /// name is reused or the index is next opened.
     pub async fn drop_file(
         self: &Arc<Self>,
         id: FileId,

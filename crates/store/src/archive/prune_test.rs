@@ -1,4 +1,5 @@
-//! Claims about what is dropped: what is kept no longer, then what there is no room for.
+//! Tests of pruning: expired files are deleted first, then files are evicted to meet the size
+//! limit.
 
 use runtime::memory::MemoryDisk;
 
@@ -8,7 +9,7 @@ use super::archive_test::{
 use super::*;
 
 #[tokio::test]
-async fn what_is_kept_no_longer_goes_and_then_what_is_too_much() {
+async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
     let disk = MemoryDisk::default();
     let options = SMALL;
     let archive = open_report(&disk, options).await.0;
@@ -51,7 +52,7 @@ async fn what_is_kept_no_longer_goes_and_then_what_is_too_much() {
     assert!(figures.unwrap().is_empty());
     let again = archive.prune(keep(200, 400)).await.unwrap();
     assert_eq!(again, Pruned::default());
-    assert_eq!(archive.dropped_upto(CELL), 0, "nothing lacked room");
+    assert_eq!(archive.dropped_upto(CELL), 0, "nothing should have been evicted");
     archive.close().await;
 
     let options = ArchiveOptions {
@@ -64,7 +65,7 @@ async fn what_is_kept_no_longer_goes_and_then_what_is_too_much() {
     assert_eq!(pruned.days, [DAY + 2, DAY + 3]);
     assert_eq!(archive.dropped_upto(CELL), 318);
     assert_eq!(archive.get(CELL, 401).await.unwrap(), Some(on_day(4, 1)));
-    // The name of a dropped file is free again.
+    // The name of a deleted file can be reused.
     archive.append(vec![on_day(3, 1)]).await.unwrap();
     assert_eq!(archive.get(CELL, 301).await.unwrap(), Some(on_day(3, 1)));
     archive.close().await;
@@ -72,12 +73,12 @@ async fn what_is_kept_no_longer_goes_and_then_what_is_too_much() {
     assert_eq!(
         archive.dropped_upto(CELL),
         318,
-        "it is known after a restart"
+        "the watermark should survive a restart"
     );
 }
 
 #[tokio::test]
-async fn for_lack_of_room_a_range_goes_as_a_whole_and_the_newest_one_stays() {
+async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     let disk = MemoryDisk::default();
     let (archive, _) = open_report(&disk, SMALL).await;
     for batch in 0..10 {
@@ -87,7 +88,7 @@ async fn for_lack_of_room_a_range_goes_as_a_whole_and_the_newest_one_stays() {
     let before = archive.status().await;
     assert!(before.files > 3, "{before:?}");
     archive.close().await;
-    // A byte too much: one file would be enough.
+    // The archive is one byte over the limit, so deleting a single file would be enough.
     let options = ArchiveOptions {
         archive_max_bytes: before.segment_bytes - 1,
         ..SMALL
@@ -104,7 +105,7 @@ async fn for_lack_of_room_a_range_goes_as_a_whole_and_the_newest_one_stays() {
     archive.prune(vec![keep.clone()]).await.unwrap();
     assert_eq!(archive.dropped_upto(CELL), sealed(18));
     let rest = chain(&archive).await.unwrap();
-    assert!(rest.count >= 12, "the other ranges are whole: {rest:?}");
+    assert!(rest.count >= 12, "the other ranges should be intact: {rest:?}");
     for n in 19..=30 {
         let kept = archive.get(CELL, record(n).conversation).await.unwrap();
         assert_eq!(kept, Some(record(n)));
@@ -129,13 +130,13 @@ async fn for_lack_of_room_a_range_goes_as_a_whole_and_the_newest_one_stays() {
     archive.prune(vec![keep.clone()]).await.unwrap();
     assert_eq!(archive.dropped_upto(CELL), sealed(24));
     let left = archive.status().await.segment_bytes;
-    assert!(left > 1, "the newest range is spared");
-    assert_eq!(over, left - 1, "as was said before it was pruned");
+    assert!(left > 1, "the newest range should be protected");
+    assert_eq!(over, left - 1, "the excess should match the prediction made before pruning");
     assert_eq!(archive.over_cap(&[keep]), left - 1);
 }
 
 #[tokio::test]
-async fn a_record_of_a_wrong_clock_stays_as_long_as_its_neighbours() {
+async fn record_with_wrong_timestamp_is_pruned_by_seal_order() {
     let disk = MemoryDisk::default();
     let options = ArchiveOptions {
         archive_max_bytes: 1,
@@ -162,7 +163,7 @@ async fn a_record_of_a_wrong_clock_stays_as_long_as_its_neighbours() {
 }
 
 #[tokio::test]
-async fn nothing_goes_for_lack_of_room_before_it_is_known_what_every_cell_keeps() {
+async fn nothing_is_evicted_until_every_cell_has_a_policy() {
     let options = ArchiveOptions {
         archive_max_bytes: 1,
         ..SMALL
@@ -173,7 +174,7 @@ async fn nothing_goes_for_lack_of_room_before_it_is_known_what_every_cell_keeps(
         closed_wall_ms: START_MS + day * DAY_MS,
         ..record(1)
     };
-    // What the other cell has is older.
+    // The other cell's record is older.
     archive.append(vec![of(CELL, 1)]).await.unwrap();
     archive.append(vec![of(CELL + 1, 0)]).await.unwrap();
     let keep = |cell| Keep {
@@ -191,7 +192,7 @@ async fn nothing_goes_for_lack_of_room_before_it_is_known_what_every_cell_keeps(
 }
 
 #[tokio::test]
-async fn what_others_have_goes_though_older_files_stay() {
+async fn replicated_files_are_deleted_while_older_files_remain() {
     let disk = MemoryDisk::default();
     let (archive, _) = open_report(&disk, SMALL).await;
     for batch in 0..10 {
@@ -212,5 +213,5 @@ async fn what_others_have_goes_though_older_files_stay() {
     }
     assert_eq!(archive.get(CELL, record(30).conversation).await, Ok(None));
     assert!(archive.newest(CELL).unwrap() < newest);
-    assert_eq!(archive.dropped_upto(CELL), 0, "nothing lacked room");
+    assert_eq!(archive.dropped_upto(CELL), 0, "nothing should have been evicted");
 }

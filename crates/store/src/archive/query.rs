@@ -1,6 +1,7 @@
-//! What can be asked of the archive.
-//! Promise: each answer is bounded; a damaged record is told, never served.
-//! Not here: how entries are found and merged (`lookup`).
+//! The archive's read API.
+//!
+//! Every response is bounded in size, and a damaged record is reported but never served. `lookup`
+//! finds and merges the index entries.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -18,7 +19,7 @@ use super::types::{
 };
 
 impl Archive {
-    /// Whether a record is there, by the index alone.
+    /// Returns true if the index contains the record. The segment file is not read.
     pub async fn contains(
         &self,
         cell: u32,
@@ -32,7 +33,7 @@ impl Archive {
         Ok(!self.ordered(cell, at, at, 1).await?.is_empty())
     }
 
-    /// A conversation; `None` if it is not there.
+    /// Returns the record of a conversation, or `None` if it is not in this archive.
     pub async fn get(&self, cell: u32, conversation: u64) -> Result<Option<Record>, ArchiveError> {
         let query = Query::of_conversation(cell, conversation);
         let hits = self
@@ -52,7 +53,8 @@ impl Archive {
         }
     }
 
-    /// Conversations of a customer, by the key given with each record, newest first.
+    /// Returns a page of a customer's conversations, newest first. `customer` is the key stored
+    /// with each record.
     pub async fn by_customer(
         &self,
         customer: &[u8],
@@ -65,13 +67,13 @@ impl Archive {
             .await
     }
 
-    /// Conversations, newest first.
+    /// Returns a page of conversations by close time, newest first.
     pub async fn by_time(&self, within: Within, page: Page) -> Result<Found, ArchiveError> {
         let query = newest(Table::Time, None, within, page);
         self.found(query, |_| true).await
     }
 
-    /// Conversations that an agent owned, newest first.
+    /// Returns a page of the conversations that were assigned to `agent`, newest first.
     pub async fn by_agent(
         &self,
         agent: &str,
@@ -84,8 +86,11 @@ impl Archive {
         self.found(query, of_agent).await
     }
 
-    /// Records of a cell behind `after` and sealed up to `upto_sealed`, in the order of sealing: for a
-    /// peer to copy. At most [`PAGE_RECORDS_MAX`] and, from the second on, [`PAGE_BYTES_MAX`].
+    /// Returns a page of the records of `cell` after `after` and sealed up to `upto_sealed`, in
+    /// seal order, for a peer to copy.
+    ///
+    /// A page holds at most [`PAGE_RECORDS_MAX`] records and [`PAGE_BYTES_MAX`] bytes, except that
+    /// the first record is returned regardless of its size.
     pub async fn in_order(
         &self,
         cell: u32,
@@ -127,8 +132,9 @@ impl Archive {
         Ok(page)
     }
 
-    /// Places and hashes of the records of a cell behind `after` and sealed up to `upto_sealed`, in the
-    /// order of sealing, as they are read back from disk. At most [`HASHES_MAX`].
+    /// Returns the positions and blob hashes of the records of `cell` after `after` and sealed up
+    /// to `upto_sealed`, in seal order. The records are read from disk. A page holds at most
+    /// [`HASHES_MAX`] hashes.
     pub async fn hashes(
         &self,
         cell: u32,
@@ -162,10 +168,12 @@ impl Archive {
         Ok(page)
     }
 
-    /// Reads the blobs of a cell that were sealed after `after` up to `upto` back from disk and folds
-    /// them onto `start` with [`chain_step`], in the order of (sealed, conversation). A record that is
-    /// known and cannot be read ends it with [`ChainError::Missing`]; one that this archive never had,
-    /// or lost with the index that knew it, shows in digest and count.
+    /// Computes the hash chain over the records of `cell` sealed after `after` and up to `upto`.
+    ///
+    /// Reads the blobs from disk in seal order and folds their hashes into `start` with
+    /// [`chain_step`]. Fails with [`ChainError::Missing`] if an indexed record is unreadable. A
+    /// record that this archive never had, or that was lost together with its index entry, shows up
+    /// as a different digest and count.
     pub async fn chain(
         &self,
         cell: u32,
@@ -198,14 +206,15 @@ impl Archive {
         Ok(chained)
     }
 
-    /// The first UTC day (days since 1970-01-01) of which there is anything of a cell.
+    /// Returns the earliest UTC day (days since 1970-01-01) for which `cell` has a file.
     pub fn first_day(&self, cell: u32) -> Option<u32> {
         let state = self.core.state.lock();
         let of_cell = state.files.keys().filter(|id| id.cell == cell);
         of_cell.map(|id| u32::from(id.day)).min()
     }
 
-    /// What was closed in a cell on the UTC days `days` (days since 1970-01-01), by day and name.
+    /// Returns report totals for the conversations of `cell` that closed on the UTC days `days`
+    /// (days since 1970-01-01), keyed by day and label name.
     pub async fn figures(
         &self,
         cell: u32,
@@ -221,7 +230,7 @@ impl Archive {
                 _ if id.cell != cell || !days.contains(&day) => continue,
                 Holds::Active(entries) => &entries.sums,
                 Holds::Indexed(mark) => &mark.sums,
-                // It has just begun to be indexed anew.
+                // Reindexing of this file started after the wait above.
                 Holds::Unindexed => {
                     drop(state);
                     return Err(self.core.rebuilding());
@@ -283,7 +292,8 @@ impl Archive {
                 break;
             }
             match reader.any(copies).await? {
-                // Another customer or agent may have the same hash.
+                // Check the record itself, because another customer or agent may have the same
+                // hash.
                 Read::Kept(kept) if wanted(&kept.record) => {
                     bytes += kept.record.blob.len();
                     if bytes > PAGE_BYTES_MAX && !page.records.is_empty() {
@@ -320,7 +330,7 @@ fn newest(table: Table, hash: Option<[u8; 8]>, within: Within, page: Page) -> Qu
         high: (*within.closed_ms.end(), u64::MAX),
         before,
         direction: Direction::Down,
-        // One more shows whether a page follows.
+        // Fetch one extra record to detect whether there is a next page.
         limit: page.records_max.clamp(1, PAGE_RECORDS_MAX) + 1,
     }
 }
@@ -333,7 +343,7 @@ fn sealing(hit: &Hit) -> Sealing {
 }
 
 impl Sealing {
-    /// The place before this one; `None` before the first.
+    /// Returns the preceding position in seal order, or `None` if this is the first.
     pub fn before(self) -> Option<Self> {
         match self.conversation.checked_sub(1) {
             Some(conversation) => Some(Self {
@@ -344,7 +354,7 @@ impl Sealing {
         }
     }
 
-    /// Behind every record that the entry `sealed` has sealed.
+    /// Returns the position after every record sealed at log index `sealed`.
     pub fn last_of(sealed: u64) -> Self {
         Self {
             sealed,

@@ -1,7 +1,7 @@
-//! Reading records back from segments.
-//! Promise: a record is given only with the hash that it was archived with; what the disk goes on failing to read is
-//! damaged.
-//! Not here: finding it (`lookup`).
+//! Reads records from segment files.
+//!
+//! A record is returned only if it matches the hash that it was archived with. Data that the disk
+//! repeatedly fails to read is treated as damaged. `lookup` finds the record locations.
 
 use std::io;
 use std::sync::Arc;
@@ -17,24 +17,24 @@ use super::segment::{FileId, block_at, frame_bytes};
 use super::types::{ArchiveError, Damage};
 use crate::frame::HEAD_BYTES;
 
-/// Bytes read at first: most blocks are whole in them, sixteen conversations of ten short messages
-/// taking 18 KB.
+/// Size of the first read of a frame. It covers most blocks completely: 16 conversations of ten
+/// short messages take 18 KB.
 const FIRST_READ_BYTES: usize = 24 << 10;
-/// A frame that is unpacked where it is awaited: some 100 us. Longer ones go to `Compute`, behind
-/// whose other work a lookup would wait.
+/// Largest frame that is decompressed on the calling task, which takes about 100 µs. Larger frames
+/// are sent to `Compute`, where a lookup may queue behind other work.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Reads records, neighbours in a block at one go.
+/// Reads records and caches the last block, so that adjacent records need only one disk read.
 pub struct Reader {
     core: Arc<Core>,
     block: Option<(FileId, u32, Vec<Kept>)>,
 }
 
-/// What stands at a place.
+/// The result of reading one record.
 pub enum Read {
     Kept(Kept),
     Damaged(Damage),
-    /// The file has been dropped since the lookup.
+    /// The file was deleted after the lookup.
     Gone,
 }
 
@@ -43,7 +43,7 @@ impl Reader {
         Self { core, block: None }
     }
 
-    /// Reads one of the copies `hits` of one record.
+    /// Returns the first intact copy among `hits`, which must all refer to the same record.
     pub async fn any(&mut self, hits: &[Hit]) -> Result<Read, ArchiveError> {
         let mut outcome = Read::Gone;
         for hit in hits {
@@ -70,7 +70,7 @@ impl Reader {
                     let offset = u64::from(hit.place.offset);
                     let damage =
                         self.core
-                            .damaged(hit.file, offset, "a record does not fit its checksum");
+                            .damaged(hit.file, offset, "record checksum mismatch");
                     return Ok(Read::Damaged(damage));
                 }
                 None => return Ok(Read::Gone),
@@ -88,7 +88,8 @@ impl Reader {
         }
     }
 
-    /// The outer option is whether the file is still there, the inner one whether the block is whole.
+    /// Reads the block that contains `hit`. Returns `None` if the file was deleted and `Some(None)`
+    /// if the block is damaged.
     async fn read_block(&self, hit: &Hit) -> Result<Option<Option<Vec<Kept>>>, ArchiveError> {
         let Some(salt) = self.salt(hit.file) else {
             return Ok(None);
@@ -96,7 +97,7 @@ impl Reader {
         let (cell, offset) = (hit.file.cell, u64::from(hit.place.offset));
         let handle = match self.core.handle(hit.file).await {
             Ok(handle) => handle,
-            // Between lookup and reading the file was dropped.
+            // The file was deleted between the lookup and this read.
             Err(_) if self.salt(hit.file).is_none() => return Ok(None),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Some(None)),
             Err(error) => return Err(error.into()),
@@ -105,7 +106,7 @@ impl Reader {
             Ok(bytes) => bytes,
             Err(_) if self.salt(hit.file).is_none() => return Ok(None),
             Err(error) => {
-                tracing::warn!(%error, "a record of the archive cannot be read");
+                tracing::warn!(%error, "failed to read an archived record");
                 return Ok(Some(None));
             }
         };
@@ -119,12 +120,12 @@ impl Reader {
         Ok(Some(block))
     }
 
-    /// The segment is whole and the index is wrong about it.
+    /// Resets the index after it pointed to the wrong record in an intact segment.
     fn misled(&self, hit: &Hit) {
         let fault = IndexFault::Page {
             file: hit.file.packed(),
             what: format!(
-                "another record stands at the place of conversation {}",
+                "the index entry for conversation {} points to a different record",
                 hit.conversation
             ),
         };
@@ -138,10 +139,10 @@ impl Reader {
     }
 }
 
-/// The frame at a place, and maybe what follows.
+/// Reads the frame at `offset`. The result may include bytes after the frame.
 async fn read_frame(file: &dyn DiskFile, offset: u64) -> io::Result<Bytes> {
     let first = match file.read_at(offset, FIRST_READ_BYTES).await {
-        // What cannot be read may lie behind the frame.
+        // The unreadable bytes may be after this frame, so retry with only its header.
         Err(_) => file.read_at(offset, HEAD_BYTES).await?,
         Ok(first) => first,
     };
@@ -151,7 +152,7 @@ async fn read_frame(file: &dyn DiskFile, offset: u64) -> io::Result<Bytes> {
     }
 }
 
-/// Groups hits of one record, which stand next to each other.
+/// Groups adjacent hits that are copies of the same record.
 pub fn copies(hits: &[Hit]) -> impl Iterator<Item = &[Hit]> {
     hits.chunk_by(|a, b| a.rank() == b.rank())
 }

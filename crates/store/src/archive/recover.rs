@@ -1,6 +1,7 @@
-//! Opening an archive: which files are there, which of them the index covers.
-//! Promise: a file counts as indexed only if the index holds it to its very end; the others are read.
-//! Not here: reading them (`builder`).
+//! Startup recovery: finds the archive's files and determines which of them the index covers.
+//!
+//! A file counts as indexed only if its summary covers its full length. `index_builder` rescans all
+//! other files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use super::segment::{ARCHIVE, FileId, SEGMENT_HEAD_BYTES, read_head};
 use super::types::{ArchiveNotice, ArchiveOpenError};
 use crate::frame::FileHead;
 
-/// Finds files, discards and index, and has the builder started for what the index lacks.
+/// Loads the file list, the discards and the index, then starts the index builder for any unindexed
+/// files.
 pub async fn recover(core: &Arc<Core>) -> Result<(), ArchiveOpenError> {
     core.disk.create_dir_all(&core.dir).await?;
     let dirs = core.disk.list_dirs(&core.dir).await?;
@@ -32,7 +34,7 @@ pub async fn recover(core: &Arc<Core>) -> Result<(), ArchiveOpenError> {
     match open_index(core).await {
         Ok((index, marks)) => take_over(core, index, marks),
         Err(fault) => {
-            tracing::error!(%fault, "the archive's index is set aside and built anew");
+            tracing::error!(%fault, "the archive index is broken; setting it aside and rebuilding");
             let mut state = core.state.lock();
             state.set_aside += 1;
             state.note(ArchiveNotice::IndexSetAside {
@@ -51,7 +53,7 @@ async fn recover_cell(core: &Arc<Core>, cell: u32) -> Result<(), ArchiveOpenErro
             recover_file(core, id).await?;
         }
     }
-    // A killed process may have made or renamed a file without syncing that.
+    // A killed process may have created or renamed a file without syncing the directory.
     core.disk.sync_dir(&dir).await?;
     match discard::load(&*core.disk, &core.dir, cell).await? {
         Loaded::Discards {
@@ -67,7 +69,7 @@ async fn recover_cell(core: &Arc<Core>, cell: u32) -> Result<(), ArchiveOpenErro
             let damage = super::types::Damage {
                 file,
                 offset: 0,
-                what: "the ranges that had to give way are unreadable",
+                what: "the list of discarded ranges is unreadable",
             };
             tracing::error!(%damage, "archive");
             let mut state = core.state.lock();
@@ -82,7 +84,7 @@ async fn recover_file(core: &Arc<Core>, id: FileId) -> Result<(), ArchiveOpenErr
     let path = core.path(id);
     let file = core.disk.open(&path, BULK).await?;
     let bytes = file.len().await?;
-    // A head that the disk cannot read is damaged like any other.
+    // Treat a read error in the header like any other header damage.
     let content = read_patiently(|| file.read_at(0, SEGMENT_HEAD_BYTES as usize)).await;
     let content = content.unwrap_or_default();
     let mut state = FileState {
@@ -97,13 +99,13 @@ async fn recover_file(core: &Arc<Core>, id: FileId) -> Result<(), ArchiveOpenErr
     match read_head(&content, id) {
         FileHead::Valid { salt } => state.salt = salt,
         FileHead::Newer(found) => return Err(newer(path, found)),
-        // Nothing was written behind the head before that was durable.
+        // Records are written only after the header is durable, so this file never held any.
         FileHead::Invalid if bytes <= SEGMENT_HEAD_BYTES => {
             core.disk.remove(&path).await?;
             return Ok(());
         }
         FileHead::Invalid => {
-            core.damaged(id, 0, "the head of a segment is unreadable");
+            core.damaged(id, 0, "the segment header is unreadable");
             state.settled = true;
             state.holds = Holds::Indexed(Arc::default());
         }
@@ -112,7 +114,7 @@ async fn recover_file(core: &Arc<Core>, id: FileId) -> Result<(), ArchiveOpenErr
     Ok(())
 }
 
-/// The index and what it says of each file.
+/// Opens the index and returns it with the valid file summaries that it contains.
 async fn open_index(core: &Core) -> Result<(Opened, BTreeMap<FileId, Mark>), IndexFault> {
     let index = Opened::open(&core.opener, &core.dir, 1).await?;
     let sizes: BTreeMap<FileId, u64> = {
@@ -127,12 +129,13 @@ async fn open_index(core: &Core) -> Result<(Opened, BTreeMap<FileId, Mark>), Ind
     if marks.is_err()
         && let Err(fault) = index.close().await
     {
-        tracing::warn!(%fault, "a broken index does not close and is left to its thread");
+        tracing::warn!(%fault, "failed to close the broken archive index; abandoning its thread");
     }
     Ok((index, marks?))
 }
 
-/// Reads the marks that fit their files, and removes what the index has of files that are gone.
+/// Returns the summaries that match their file's length, and removes index data for files that no
+/// longer exist.
 fn read_marks(
     index: &mut dyn Index,
     sizes: &BTreeMap<FileId, u64>,
@@ -144,7 +147,7 @@ fn read_marks(
         None => damaged = true,
     })?;
     if damaged {
-        return Err(IndexFault::Failed("a mark is unreadable".to_owned()));
+        return Err(IndexFault::Failed("a file summary is unreadable".to_owned()));
     }
     let gone: Vec<FileId> = marks
         .keys()

@@ -1,6 +1,7 @@
-//! The scrub: reads segments again, oldest first, so that rot is found while peers still have a copy.
-//! Promise: every record is read once in a round, and the index is held to it.
-//! Not here: repair (the node copies from a peer), when to scrub.
+//! The scrub: rereads segments, oldest first, to detect bit rot while peers still have a good copy.
+//!
+//! Each pass reads every record once and verifies that the index contains it. The `archive` crate
+//! schedules the scrub and repairs damage by copying from a peer.
 
 use std::sync::Arc;
 
@@ -14,10 +15,10 @@ use super::pages::{Mark, Sheet};
 use super::segment::{FRAME_BYTES_MAX, FileId, MARKER_BYTES, SEGMENT_HEAD_BYTES, Window};
 use super::types::{ArchiveError, Scrubbed, Sealing};
 
-/// Read at once beside the largest frame.
+/// Maximum number of bytes per read, in addition to the size of the largest frame.
 const PART_BYTES_MAX: u64 = 4 << 20;
 
-/// A part of a file to be checked.
+/// The remaining part of a file to scrub.
 struct Part {
     file: FileId,
     salt: u32,
@@ -28,8 +29,11 @@ struct Part {
 }
 
 impl Archive {
-    /// Reads on where the step before ended, at least `budget_bytes` where so much is left in the
-    /// round, and some megabytes at a time. Damage is noted; an index that lacks a record is set aside.
+    /// Continues the scrub from where the previous step ended.
+    ///
+    /// Reads at least `budget_bytes`, a few megabytes at a time, unless the pass ends first. Damage
+    /// is recorded in the archive's status, and an index that lacks a record is set aside and
+    /// rebuilt.
     pub async fn scrub_step(&self, budget_bytes: u64) -> Result<Scrubbed, ArchiveError> {
         let mut done = Scrubbed::default();
         let before = self.core.state.lock().damages.len();
@@ -46,7 +50,7 @@ impl Archive {
 }
 
 impl Core {
-    /// What is to be read next; `None` ends the round.
+    /// Returns the next part to read, or `None` at the end of a pass.
     fn next_part(&self) -> Option<Part> {
         let mut state = self.state.lock();
         let cursor = state.scrub.take();
@@ -89,7 +93,7 @@ impl Core {
         let wanted = FRAME_BYTES_MAX as u64 + budget_bytes.min(PART_BYTES_MAX);
         let bytes = wanted.min(part.bytes - part.from);
         let file = part.file;
-        // A file whose head is unreadable has no records that could be checked.
+        // A file with an unreadable header has no records to check.
         let unreadable = part.mark.as_ref().is_some_and(|mark| mark.records == 0);
         let read = async {
             self.handle(file)
@@ -100,11 +104,11 @@ impl Core {
         let read = match read.await {
             _ if unreadable => None,
             Ok(read) if !read.is_empty() => Some(read),
-            // Its last marker, which no sync covers.
+            // Only the last sync marker is missing, and that marker is not itself synced.
             Ok(_) if bytes <= MARKER_BYTES as u64 => None,
             _ if !self.state.lock().files.contains_key(&file) => None,
             _ => {
-                self.damaged(file, part.from, "it cannot be read");
+                self.damaged(file, part.from, "the file cannot be read");
                 None
             }
         };
@@ -137,7 +141,7 @@ impl Core {
         let (scanned, places) = self.compute.run(check).await;
         let damages = scanned.damages.iter().map(|(from, _)| *from);
         for from in damages.chain(scanned.suspect) {
-            self.damaged(file, from, "records do not fit their checksums");
+            self.damaged(file, from, "record checksum mismatch");
         }
         done.bytes += scanned.next - part.from;
         done.records += places.len() as u64;
@@ -147,7 +151,8 @@ impl Core {
         Ok(())
     }
 
-    /// Sets an index aside that lacks a record of a file that it is said to hold.
+    /// Verifies that the index contains every scanned record of an indexed file, and resets the
+    /// index if it does not.
     async fn hold_index(self: &Arc<Self>, part: Part, mut places: Vec<(Sealing, Place)>) {
         let (Some(mark), Some(index)) = (part.mark, self.state.lock().index.clone()) else {
             return;
@@ -187,7 +192,7 @@ fn holds(index: &dyn Index, file: FileId, at: Sealing, place: Place) -> Result<(
         true => Ok(()),
         false => Err(IndexFault::Page {
             file: file.packed(),
-            what: format!("it lacks conversation {}", at.conversation),
+            what: format!("the index has no entry for conversation {}", at.conversation),
         }),
     }
 }

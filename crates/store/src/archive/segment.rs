@@ -1,9 +1,12 @@
-//! Segment files of the archive: names, heads, frames, and reading a file from end to end.
-//! Promise: a scan gives every record whose checksum and hash fit, skips what does not and says where.
-//! Not here: which file is written to (`writer`), what the index holds of a file (`entries`).
+//! Archive segment files: naming, headers, frames and sequential scans.
 //!
-//! A file lies at `CELL/YYYY-MM-DD-N.seg`, the day being the UTC day on which its conversations were
-//! closed. It begins with its head, twice: without the salt no frame could be read.
+//! A scan returns every record with a valid checksum and hash, skips damaged data and reports where
+//! it is. `writer` chooses the file to write to, and `entries` defines what the index stores for a
+//! file.
+//!
+//! A file is stored at `CELL/YYYY-MM-DD-N.seg`, where the date is the UTC day on which its
+//! conversations closed. It starts with two copies of the header, because no frame can be validated
+//! without the salt in the header.
 
 use std::path::{Path, PathBuf};
 
@@ -13,29 +16,30 @@ use runtime::day;
 use super::block::{self, Kept};
 use crate::frame::{FILE_HEAD_BYTES, FileHead, Form, FrameHead, HEAD_BYTES, NoFrame, padded};
 
-/// The files of the archive.
+/// The file format of archive segments.
 pub const ARCHIVE: Form = Form {
     version: 1,
     file_magic: *b"antiarch",
     frame_magic: 0xa57e,
 };
-/// Bytes before the first frame.
+/// Size of the two header copies that precede the first frame, in bytes.
 pub const SEGMENT_HEAD_BYTES: u64 = 2 * FILE_HEAD_BYTES as u64;
-/// Of the largest block.
+/// Size of the frame that holds the largest possible block, in bytes.
 pub const FRAME_BYTES_MAX: usize = (HEAD_BYTES + block::BLOCK_BYTES_MAX + 16).next_multiple_of(8);
-/// Bytes of a file read at once: the largest frame, and enough beside it for a scan to get on.
+/// Number of bytes that a scan reads at a time: the largest frame, plus enough extra to make
+/// progress.
 pub const WINDOW_BYTES: usize = FRAME_BYTES_MAX + (4 << 20);
-/// Behind a batch, once its sync has returned.
+/// Size of the sync marker that is written after a batch once its sync has returned.
 pub const MARKER_BYTES: usize = HEAD_BYTES;
 
 const KIND_BLOCK: u8 = 1;
 const KIND_MARKER: u8 = 2;
-/// A range that must give way; in a cell's file of discards alone.
+/// Frame kind of a discarded range. It appears only in a cell's discards file.
 pub const KIND_DISCARD: u8 = 3;
-/// Up to where records were dropped for lack of room; in a cell's file of discards alone.
+/// Frame kind of the eviction watermark. It appears only in a cell's discards file.
 pub const KIND_FLOOR: u8 = 4;
 
-/// A segment file: cell, UTC day and a number that counts up within the day.
+/// Identifies a segment file by cell, UTC day and a sequence number within that day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId {
     pub cell: u32,
@@ -44,12 +48,12 @@ pub struct FileId {
 }
 
 impl FileId {
-    /// The id as one number, which orders as the id does.
+    /// Packs the ID into one number with the same sort order.
     pub fn packed(self) -> u64 {
         u64::from(self.cell) << 32 | u64::from(self.day) << 16 | u64::from(self.number)
     }
 
-    /// The id that was packed into `packed`.
+    /// Unpacks an ID that was encoded by `packed`.
     pub fn unpacked(packed: u64) -> Self {
         Self {
             cell: (packed >> 32) as u32,
@@ -58,13 +62,14 @@ impl FileId {
         }
     }
 
-    /// Where the file lies.
+    /// Returns the path of the file under the archive directory `dir`.
     pub fn path(self, dir: &Path) -> PathBuf {
         let name = format!("{}-{}.seg", day::text_of(self.day), self.number);
         dir.join(self.cell.to_string()).join(name)
     }
 
-    /// The file of `cell` with this name.
+    /// Parses the name of a segment file of `cell`. Returns `None` if it is not a canonical segment
+    /// name.
     pub fn named(cell: u32, name: &str) -> Option<Self> {
         let (date, number) = name.strip_suffix(".seg")?.rsplit_once('-')?;
         let number = number.parse().ok()?;
@@ -77,13 +82,13 @@ impl FileId {
     }
 }
 
-/// The head of a new file.
+/// Returns the header of a new file, in two copies.
 pub fn head(id: FileId, salt: u32) -> Bytes {
     let once = ARCHIVE.file_head(salt, id.packed());
     [once.clone(), once].concat().into()
 }
 
-/// Reads the head of file `id`, either copy.
+/// Parses the header of file `id`, falling back to the second copy if the first is invalid.
 pub fn read_head(content: &[u8], id: FileId) -> FileHead {
     let first = ARCHIVE.read_file_head(content, id.packed());
     let second = content.get(FILE_HEAD_BYTES..).unwrap_or_default();
@@ -93,7 +98,7 @@ pub fn read_head(content: &[u8], id: FileId) -> FileHead {
     }
 }
 
-/// Adds a frame to `out`, its body written by `body`.
+/// Appends a frame to `out`, calling `body` to write the frame's body.
 fn put(out: &mut Vec<u8>, salt: u32, head: FrameHead, body: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.resize(start + HEAD_BYTES, 0);
@@ -101,7 +106,7 @@ fn put(out: &mut Vec<u8>, salt: u32, head: FrameHead, body: impl FnOnce(&mut Vec
     ARCHIVE.seal(salt, out, start, head);
 }
 
-/// What every frame of one batch shares.
+/// The values shared by all frames of one batch.
 #[derive(Clone, Copy)]
 pub struct Stamp {
     pub cell: u32,
@@ -118,25 +123,25 @@ impl Stamp {
         }
     }
 
-    /// Adds a frame with a block to `out`.
+    /// Encodes `records` as one block frame and appends it to `out`.
     pub fn put_block(self, out: &mut Vec<u8>, records: &[super::types::Record]) {
         let head = self.frame_head(KIND_BLOCK);
         put(out, self.salt, head, |out| block::put(out, records));
     }
 
-    /// The marker of this batch.
+    /// Returns the sync marker frame for this batch.
     pub fn marker(self) -> Bytes {
         let mut out = Vec::with_capacity(MARKER_BYTES);
         put(&mut out, self.salt, self.frame_head(KIND_MARKER), |_| {});
         out.into()
     }
 
-    /// A frame with the body of a discard.
+    /// Returns a frame that contains an encoded discard.
     pub fn discard(self, body: &[u8]) -> Bytes {
         self.whole(KIND_DISCARD, body)
     }
 
-    /// A frame that says up to where records were dropped.
+    /// Returns a frame that contains an encoded eviction watermark.
     pub fn floor(self, body: &[u8]) -> Bytes {
         self.whole(KIND_FLOOR, body)
     }
@@ -149,7 +154,7 @@ impl Stamp {
     }
 }
 
-/// The records of the block in the frame at the start of `bytes`; `None` if that is damaged.
+/// Decodes the block frame at the start of `bytes`. Returns `None` if it is damaged.
 pub fn block_at(salt: u32, cell: u32, bytes: &Bytes) -> Option<Vec<Kept>> {
     let frame = ARCHIVE.parse(salt, bytes, 0).ok()?;
     if (frame.head.kind, frame.head.group) != (KIND_BLOCK, cell) {
@@ -158,8 +163,8 @@ pub fn block_at(salt: u32, cell: u32, bytes: &Bytes) -> Option<Vec<Kept>> {
     block::get(cell, frame.body)
 }
 
-/// Bytes of the frame that begins with `head`, as far as its unchecked length says so; `None` if no
-/// block is so long.
+/// Returns the padded frame size from the unverified length field in `head`, or `None` if the
+/// length is out of range for a block.
 pub fn frame_bytes(head: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(head.get(4..8)?.try_into().ok()?) as usize;
     (HEAD_BYTES..=FRAME_BYTES_MAX)
@@ -167,32 +172,33 @@ pub fn frame_bytes(head: &[u8]) -> Option<usize> {
         .then(|| padded(length))
 }
 
-/// Part of a file, to be scanned.
+/// A contiguous part of a segment file to scan.
 pub struct Window {
     pub salt: u32,
     pub cell: u32,
-    /// Where `bytes` begin in the file.
+    /// The file offset of the start of `bytes`.
     pub base: u64,
     pub bytes: Bytes,
-    /// Nothing of the file follows.
+    /// True if the window reaches the end of the file.
     pub last: bool,
-    /// Where bytes that fit no checksum began before this window.
+    /// The start offset of a run of invalid bytes that continues from the previous window.
     pub suspect: Option<u64>,
 }
 
-/// What a window held beside its records.
+/// The damage found in one window, and where the scan continues.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Scanned {
-    /// Damaged regions with valid frames behind them: from, to.
+    /// Damaged regions, as start and end offsets, that are known not to be a torn tail.
     pub damages: Vec<(u64, u64)>,
-    /// Where bytes began that fit no checksum and that no valid frame has followed yet.
+    /// The start offset of a run of invalid bytes that no valid frame has followed yet.
     pub suspect: Option<u64>,
-    /// Where the next window begins.
+    /// The file offset at which the next window starts.
     pub next: u64,
 }
 
 impl Window {
-    /// Gives each block and its offset to `visit`. Long windows take milliseconds: for `Compute`.
+    /// Calls `visit` with the offset and records of each valid block. A large window takes
+    /// milliseconds, so run this on `Compute`.
     pub fn scan(self, mut visit: impl FnMut(u64, Vec<Kept>)) -> Scanned {
         let mut scanned = Scanned {
             suspect: self.suspect,
@@ -203,7 +209,8 @@ impl Window {
             let offset = self.base + at as u64;
             match ARCHIVE.parse(self.salt, &self.bytes, at) {
                 Ok(frame) => {
-                    // So little is a marker, which no sync covers: a frame with records is longer.
+                    // A gap no longer than a sync marker loses no records, and markers are not
+                    // themselves synced.
                     let lost = scanned.suspect.take().map(|from| (from, offset));
                     let lost = lost.filter(|(from, to)| to - from > MARKER_BYTES as u64);
                     scanned.damages.extend(lost);
@@ -217,9 +224,9 @@ impl Window {
                     }
                     at += frame.bytes;
                 }
-                // A file of a later version is refused by its head.
+                // Files with a newer format version were already rejected by the header check.
                 Err(NoFrame::Invalid | NoFrame::Newer(_)) => {
-                    // The frame may be whole and end behind this window.
+                    // The frame may be valid but extend past this window.
                     if !self.last && at + FRAME_BYTES_MAX > self.bytes.len() {
                         break;
                     }
@@ -238,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_named_by_its_day_and_found_by_its_name() {
+    fn file_id_round_trips_through_its_name() {
         for (day, date) in [
             (0, "1970-01-01"),
             (11_016, "2000-02-29"),
@@ -257,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_no_segment() {
+    fn non_canonical_file_names_are_rejected() {
         for name in [
             "",
             "lock",

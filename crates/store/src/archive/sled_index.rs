@@ -1,6 +1,7 @@
-//! The index in sled 0.34, which is never trusted.
-//! Promise: an error, a panic or a missing file of sled is a fault of the index, and nothing else.
-//! Not here: what is done about a fault (`builder`).
+//! The archive index backed by sled 0.34, which is treated as unreliable.
+//!
+//! An error, panic or missing file in sled results only in an index fault. `index_builder` recovers
+//! from faults.
 
 use std::fs;
 use std::io;
@@ -9,24 +10,26 @@ use std::path::{Path, PathBuf};
 use runtime::Compute;
 use runtime::index::{Change, Index, IndexFault, OpenIndex, Pair};
 
-/// Below the archive's directory; no cell has such a name.
+/// Name of the index directory inside the archive directory. It cannot collide with a cell
+/// directory, whose name is a number.
 const DIR: &str = "index";
-/// Broken indexes kept for whoever wants to look into them.
+/// Number of broken indexes kept on disk for debugging.
 const SET_ASIDE_MAX: usize = 2;
-/// Memory for pages of the map. Whatever is asked for, sled 0.34 takes some 105 MB with pages of 4,000
-/// bytes once a million and a half conversations are in it, and no more with four millions.
+/// Size of sled's page cache. Regardless of this setting, sled 0.34 uses about 105 MB with
+/// 4,000-byte pages at 1.5 million conversations, and no more at 4 million.
 const CACHE_BYTES: u64 = 16 << 20;
 
-/// Left free by an index: twice what a run of a full segment takes, 12 MB, with sled's own segments of 8 MiB, which it
-/// copies as it goes.
+/// Free disk space required before writing to the index. It allows for twice the 12 MB of entries
+/// of a full segment, plus the 8 MiB internal segments that sled copies as it writes.
 const ROOM_BYTES: u64 = 64 << 20;
 
-/// Indexes in sled.
+/// Opens archive indexes that are stored in sled.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SledIndexes;
 
 struct SledIndex {
-    /// Before the database: a tree must not outlive it.
+    /// Declared before `database` so that it is dropped first: a tree must not outlive its
+    /// database.
     tree: sled::Tree,
     database: sled::Db,
     dir: PathBuf,
@@ -38,7 +41,8 @@ impl OpenIndex for SledIndexes {
         let config = sled::Config::new()
             .path(&dir)
             .cache_capacity(CACHE_BYTES)
-            // Written out with each run: in between nothing changes.
+            // No background flush is needed, because the index is flushed after each file's entries
+            // are written.
             .flush_every_ms(None);
         let database = config.open().map_err(failed)?;
         let tree = database.open_tree("archive").map_err(failed)?;
@@ -66,7 +70,8 @@ fn failed(error: sled::Error) -> IndexFault {
     IndexFault::Failed(error.to_string())
 }
 
-/// Renames the index to `index.damaged-N` with the next N.
+/// Renames the index to `index.damaged-N` with the next unused N, and deletes all but the newest
+/// such directories.
 fn set_aside(dir: &Path) -> io::Result<()> {
     let mut before: Vec<u64> = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -124,7 +129,7 @@ impl Index for SledIndex {
         let there = fs::metadata(self.dir.join("db"));
         there.map(drop).map_err(|error| {
             IndexFault::Failed(format!(
-                "its file is gone from {}: {error}",
+                "the index file is missing from {}: {error}",
                 self.dir.display()
             ))
         })

@@ -1,5 +1,7 @@
-//! The archive on a real disk with sled, while sled's files are deleted and overwritten.
-//! Claim: every answer is right or `Rebuilding`, nothing is lost, and it all ends by itself.
+//! Tests of the archive on a real disk while sled's files are deleted and overwritten.
+//!
+//! Every response must be either correct or `Rebuilding`, no record may be lost, and the archive
+//! must recover without intervention.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -24,7 +26,7 @@ async fn open(dir: &TempDir) -> Archive {
     opened.unwrap().0
 }
 
-/// An answer that says that the index is being built.
+/// An error that may indicate that the index is being rebuilt.
 trait Rebuilding {
     fn is_rebuilding(&self) -> bool;
 }
@@ -41,7 +43,8 @@ impl Rebuilding for ChainError {
     }
 }
 
-/// Asks until the index is there; each question waits for it by itself.
+/// Retries a call until the index rebuild has finished. Each attempt already waits for the rebuild,
+/// so no delay is needed.
 async fn answer<T, E: Rebuilding>(ask: impl AsyncFn() -> Result<T, E>) -> Result<T, E> {
     for _ in 0..100 {
         match ask().await {
@@ -49,10 +52,10 @@ async fn answer<T, E: Rebuilding>(ask: impl AsyncFn() -> Result<T, E>) -> Result
             answered => return answered,
         }
     }
-    panic!("the index is not built");
+    panic!("the index rebuild did not finish");
 }
 
-/// Overwrites some bytes of sled's file, anywhere.
+/// Overwrites random parts of sled's data file with random bytes.
 fn scribble(dir: &TempDir, random: &Random) {
     let Ok(file) = fs::OpenOptions::new()
         .write(true)
@@ -73,7 +76,7 @@ fn delete(dir: &TempDir) {
 }
 
 #[tokio::test]
-async fn sled_may_be_deleted_or_overwritten_at_any_moment() {
+async fn archive_survives_deleted_or_overwritten_index_files() {
     let dir = TempDir::new().unwrap();
     let random = Random::from_seed(7);
     let mut archive = open(&dir).await;
@@ -127,7 +130,7 @@ async fn sled_may_be_deleted_or_overwritten_at_any_moment() {
             upto - 1
         );
     }
-    // Sees that sled's files are gone, should that have been the last harm.
+    // This call detects missing sled files, in case the last fault deleted them.
     archive.status().await;
     assert_eq!(
         answer(async || archive.get(CELL, upto).await).await,
@@ -144,7 +147,7 @@ async fn sled_may_be_deleted_or_overwritten_at_any_moment() {
 }
 
 #[tokio::test]
-async fn an_index_that_was_closed_is_taken_over_without_a_rebuild() {
+async fn cleanly_closed_index_is_reused_without_rebuild() {
     let dir = TempDir::new().unwrap();
     let archive = open(&dir).await;
     archive.append(records(1..50)).await.unwrap();

@@ -1,30 +1,32 @@
-//! What closed conversations add up to, under which names.
-//! Promise: sums of whole days that can be added up further; bounded in names.
-//! Not here: where they lie (`entries`, `pages`), what they are asked for (`query`).
+//! Report totals for closed conversations, and the labels by which they are grouped.
+//!
+//! Totals cover whole UTC days and can be merged. The number of distinct labels is bounded.
+//! `entries` and `pages` store the totals, and `query` reads them.
 
 use super::types::{AGENTS_MAX, Facts};
 
-/// Labels of one conversation: its agents and some more.
+/// Maximum number of labels on one conversation: one per agent, plus 32.
 pub const LABELS_MAX: usize = AGENTS_MAX + 32;
-/// Labels for which one file has sums of their own, half of them for topics and an eighth for attributes; what has others
-/// counts once under the empty name.
+/// Maximum number of labels with separate totals in one file. Topics may use half of them and
+/// attributes an eighth. A conversation with labels beyond the limit is counted once under the
+/// empty name.
 pub const LABELS_OF_FILE_MAX: usize = 4_096;
-/// Waits that sums are told apart by, in seconds: a service level is the share within one of them.
+/// Wait time thresholds, in seconds, for which the service level can be reported.
 pub const WITHIN_S: [u32; 6] = [10, 20, 30, 60, 120, 300];
-/// By what closed conversations are summed up.
+/// A property by which closed conversations are grouped in reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dimension {
-    /// The queue that it left last.
+    /// The last queue that the conversation was in.
     Queue = 1,
-    /// The site of its customer.
+    /// The customer's site.
     Site = 2,
-    /// An agent who worked on it.
+    /// An agent who handled the conversation.
     Agent = 3,
-    /// Its channel.
+    /// The conversation's channel.
     Channel = 4,
-    /// One of its topics.
+    /// One of the conversation's topics.
     Topic = 5,
-    /// An attribute of its customer, with its value.
+    /// A customer attribute, together with its value.
     Attribute = 6,
 }
 
@@ -39,19 +41,19 @@ impl Dimension {
     ];
 }
 
-/// A name under which a conversation counts.
+/// A report group that a conversation counts toward, such as one queue or one agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Label {
-    /// What the name is of.
+    /// The dimension that `name` belongs to.
     pub of: Dimension,
-    /// The name, at most `NAME_BYTES_MAX`.
+    /// The name within the dimension, at most `NAME_BYTES_MAX` bytes.
     pub name: String,
-    /// The work that counts under it, milliseconds.
+    /// The handle time attributed to this label, in milliseconds.
     pub handle_ms: u64,
 }
 
 impl Label {
-    /// A name under which so much work counts.
+    /// Creates a label with `handle_ms` milliseconds of handle time attributed to it.
     pub fn new(of: Dimension, name: impl Into<String>, handle_ms: u64) -> Self {
         Self {
             of,
@@ -61,30 +63,30 @@ impl Label {
     }
 }
 
-/// What closed conversations of one UTC day and label add up to.
+/// Totals for the closed conversations of one UTC day and one label.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Conversations closed.
+    /// The number of closed conversations.
     pub closed: u64,
-    /// Of these: abandoned by the customer.
+    /// The number of closed conversations that the customer abandoned.
     pub abandoned: u64,
-    /// Of these: so soon that the channel counts them as short.
+    /// The number of abandoned conversations that were below the channel's short-abandon threshold.
     pub abandoned_short: u64,
-    /// Of these: accepted by an agent.
+    /// The number of closed conversations that an agent accepted.
     pub answered: u64,
-    /// Sum of the waits of those that were answered, milliseconds.
+    /// The total wait time of answered conversations, in milliseconds.
     pub answered_wait_ms: u64,
-    /// Sum of the waits of those that were abandoned, milliseconds.
+    /// The total wait time of abandoned conversations, in milliseconds.
     pub abandoned_wait_ms: u64,
-    /// Sum of work, milliseconds.
+    /// The total handle time, in milliseconds.
     pub handle_ms: u64,
-    /// Ratings given.
+    /// The number of conversations that the customer rated.
     pub ratings: u64,
-    /// Sum of the ratings.
+    /// The sum of all customer ratings.
     pub rating_sum: u64,
-    /// Answered within the times of [`WITHIN_S`].
+    /// The number of conversations answered within each threshold of [`WAIT_THRESHOLDS_S`].
     pub answered_within: [u64; WITHIN_S.len()],
-    /// Abandoned within them.
+    /// The number of conversations abandoned within each threshold of [`WAIT_THRESHOLDS_S`].
     pub abandoned_within: [u64; WITHIN_S.len()],
 }
 
@@ -108,7 +110,8 @@ impl Figures {
         });
     }
 
-    /// Adds another sum; sums saturate, because the numbers come from outside.
+    /// Adds `other` to these totals. The addition saturates, because the values come from external
+    /// input.
     pub fn merge(&mut self, other: &Self) {
         let mut other = *other;
         for (mine, more) in self.parts_mut().zip(other.parts_mut()) {
@@ -116,7 +119,7 @@ impl Figures {
         }
     }
 
-    /// Its numbers, always in the same order.
+    /// Iterates over all counters in a fixed order, which is also their serialization order.
     pub(super) fn parts_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         let sums = [
             &mut self.closed,

@@ -1,4 +1,4 @@
-//! Claims about what closed conversations add up to.
+//! Tests of the report totals for closed conversations.
 
 use runtime::memory::{MemoryDisk, Unsynced};
 
@@ -6,7 +6,7 @@ use super::archive_test::{CELL, DAY, open, queue, record};
 use super::*;
 
 #[tokio::test]
-async fn a_wait_that_ended_in_an_answer_is_summed_apart_from_one_that_was_given_up() {
+async fn answered_and_abandoned_waits_are_totaled_separately() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let how = |answered, abandoned, n: u64| Record {
@@ -46,7 +46,7 @@ async fn a_wait_that_ended_in_an_answer_is_summed_apart_from_one_that_was_given_
 }
 
 #[tokio::test]
-async fn a_conversation_counts_under_each_of_its_names_with_the_work_that_belongs_there() {
+async fn conversation_counts_under_each_label_with_its_handle_time() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let by = |name: &str, ms| Label::new(Dimension::Agent, name, ms);
@@ -78,7 +78,7 @@ async fn a_conversation_counts_under_each_of_its_names_with_the_work_that_belong
 }
 
 #[tokio::test]
-async fn names_beyond_the_bound_of_a_file_count_as_one() {
+async fn labels_beyond_the_file_limit_share_one_bucket() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let topics = |from: usize| {
@@ -96,7 +96,8 @@ async fn names_beyond_the_bound_of_a_file_count_as_one() {
     assert_eq!(figures.len(), LABELS_OF_FILE_MAX / 2 + 1);
     let others = 5 - LABELS_OF_FILE_MAX / 2 / LABELS_MAX;
     assert_eq!(figures[&(DAY, String::new())].closed, others as u64);
-    // Nor do attributes, as the numbers of contracts, take the room of all others.
+    // High-cardinality attributes, such as contract numbers, do not crowd out the other dimensions
+    // either.
     let contracts = (0..LABELS_MAX).map(|n| Label::new(Dimension::Attribute, format!("n={n}"), 1));
     let known = Record {
         labels: contracts.collect(),

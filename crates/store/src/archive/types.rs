@@ -1,6 +1,7 @@
-//! Public values of the archive: records, pages, options, reports, errors.
-//! Promise: each error says what happened and which record or file it concerns.
-//! Not here: bytes on disk (`block`, `entries`).
+//! Public types of the archive: records, pages, options, reports and errors.
+//!
+//! Each error names the record or file that it concerns. The on-disk encoding is in `block` and
+//! `entries`.
 
 use std::fmt;
 use std::io;
@@ -13,84 +14,88 @@ use bytes::{Buf, Bytes};
 use super::sums::Label;
 use crate::is_full;
 
-/// Content of one conversation is at most 1 MiB; its envelope (ids, times, receipts) gets as much
-/// room again.
+/// Maximum size of a record's blob: 1 MiB of conversation content, plus the same again for metadata
+/// (IDs, timestamps and routing decisions).
 pub const BLOB_BYTES_MAX: usize = 2 << 20;
-/// Bytes of a customer's key: account and customer, two names of at most 128 bytes, with room.
+/// Maximum size of a customer key in bytes. It fits a channel account name and a customer name of
+/// 128 bytes each, with a margin.
 pub const CUSTOMER_BYTES_MAX: usize = 512;
-/// Bytes of one agent's name or another label.
+/// Maximum size of an agent name or label name, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
-/// Agents of one conversation.
+/// Maximum number of agents in one record.
 pub const AGENTS_MAX: usize = 1_024;
-/// Records of one `append`: four batches of the usual 256.
+/// Maximum number of records in one `append`: four times the usual batch of 256.
 pub const APPEND_RECORDS_MAX: usize = 1_024;
-/// Bytes of the blobs of one `append`; a single record may be larger.
+/// Maximum total blob size of one `append`, in bytes. A batch with a single record is exempt.
 pub const APPEND_BYTES_MAX: usize = 8 << 20;
-/// Records of one page.
+/// Maximum number of records in one page.
 pub const PAGE_RECORDS_MAX: usize = 256;
-/// Bytes of the blobs of one page, below what one answer between nodes may hold; at least one record
-/// is given whatever its size.
+/// Maximum total blob size of one page, chosen to fit in one response between nodes. The first
+/// record of a page is returned regardless of its size.
 pub const PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Hashes of one page: some 40 bytes each, 80 KiB.
+/// Maximum number of hashes in one page. At about 40 bytes each, that is 80 KiB.
 pub const HASHES_MAX: usize = 2_048;
-/// Bytes of blobs that are read for one page of hashes, about: a tenth of a second of a slow disk.
+/// Approximate limit on the blob bytes read for one page of hashes. A slow disk reads this much in
+/// about 100 ms.
 pub const HASHED_BYTES_MAX: usize = 16 << 20;
 
-/// A cut BLAKE3.
+/// A BLAKE3 hash truncated to 16 bytes.
 pub type Hash16 = [u8; 16];
 
-/// One closed conversation.
+/// A closed conversation as stored in the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The cell that owned it.
+    /// The cell that owned the conversation.
     pub cell: u32,
-    /// The log index of the entry that sealed it.
+    /// The seal index: the index of the Raft log entry that sealed the conversation.
     pub sealed: u64,
-    /// The log index of its opening, its id within the cell.
+    /// The conversation's ID within the cell, which is the log index at which it was opened.
     pub conversation: u64,
-    /// Opaque key of account and customer, at most [`CUSTOMER_BYTES_MAX`].
+    /// An opaque key for the channel account and customer, at most [`CUSTOMER_BYTES_MAX`] bytes.
     pub customer: Bytes,
-    /// Agents who owned it.
+    /// The agents that the conversation was assigned to.
     pub agents: Vec<String>,
-    /// Under which names it counts in reports.
+    /// The report groups that the conversation counts toward.
     pub labels: Vec<Label>,
-    /// When it was opened, Unix milliseconds.
+    /// When the conversation was opened, in Unix milliseconds.
     pub opened_wall_ms: u64,
-    /// When it was closed, Unix milliseconds; its UTC day is the day of its file.
+    /// When the conversation was closed, in Unix milliseconds. Its UTC day selects the segment
+    /// file.
     pub closed_wall_ms: u64,
-    /// What reports sum up.
+    /// The values that are aggregated in reports.
     pub facts: Facts,
-    /// The conversation, opaque here, at most [`BLOB_BYTES_MAX`].
+    /// The serialized conversation, which the archive treats as opaque. At most [`BLOB_BYTES_MAX`]
+    /// bytes.
     pub blob: Bytes,
 }
 
-/// What reports need of a closed conversation.
+/// The outcome of a closed conversation, as needed for reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// An agent has accepted it.
+    /// True if an agent accepted the conversation.
     pub answered: bool,
-    /// The customer left before that.
+    /// True if the customer left before an agent accepted.
     pub abandoned: bool,
-    /// So soon that it was not given up on: a short abandon of its channel.
+    /// True if the customer left so quickly that the channel counts it as a short abandon.
     pub abandoned_short: bool,
-    /// How long it waited, milliseconds.
+    /// How long the conversation waited, in milliseconds.
     pub wait_ms: u64,
-    /// The customer's rating.
+    /// The customer's satisfaction rating, if one was given.
     pub rating: Option<u32>,
 }
 
-/// The place of a record in the order of sealing.
+/// The position of a record in seal order: by seal index, then by conversation ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sealing {
-    /// The log index of the entry that sealed it.
+    /// The index of the Raft log entry that sealed the conversation.
     pub sealed: u64,
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: u64,
 }
 
 impl Record {
-    /// Its place in the order of sealing.
+    /// Returns the record's position in seal order.
     pub fn sealing(&self) -> Sealing {
         Sealing {
             sealed: self.sealed,
@@ -98,24 +103,24 @@ impl Record {
         }
     }
 
-    /// What `chain_step` folds.
+    /// Returns the hash of the record's blob, which is the input to `chain_step`.
     pub fn blob_hash(&self) -> Hash16 {
         blob_hash(&self.blob)
     }
 }
 
-/// The hash of a record's blob.
+/// Returns the hash of a record's blob.
 pub fn blob_hash(blob: &[u8]) -> Hash16 {
     hash16(&[blob])
 }
 
-/// One step of the digest over blobs in the order of (sealed, conversation):
-/// `BLAKE3(digest || blob_hash)`, cut to 16 bytes.
+/// Extends a hash chain by one blob: `BLAKE3(digest || blob_hash)`, truncated to 16 bytes. Blobs
+/// are chained in seal order.
 pub fn chain_step(digest: Hash16, blob_hash: Hash16) -> Hash16 {
     hash16(&[&digest, &blob_hash])
 }
 
-/// BLAKE3 over `parts`, cut to 16 bytes.
+/// Returns the BLAKE3 hash of the concatenated `parts`, truncated to 16 bytes.
 pub(super) fn hash16(parts: &[&[u8]]) -> Hash16 {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
@@ -126,14 +131,16 @@ pub(super) fn hash16(parts: &[&[u8]]) -> Hash16 {
     cut
 }
 
-/// Sizes and ages. The defaults are those of production.
+/// Size and retention limits of the archive. The defaults are the production values.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchiveOptions {
-    /// Bytes after which a segment file takes no further batch. Default 64 MiB.
+    /// Size in bytes at which a segment file stops accepting batches. Defaults to 64 MiB.
     pub segment_bytes: u64,
-    /// Days for which what has left is kept: for whoever says what [`Keep`] says. Default 90.
+    /// Number of days that archived conversations are retained. Callers use it to compute each
+    /// [`CellRetention`]. Defaults to 90.
     pub archive_days: u32,
-    /// Bytes of all segments above which the oldest days go. Default 64 GiB.
+    /// Total size of all segments, in bytes, above which the oldest files are evicted. Defaults to
+    /// 64 GiB.
     pub archive_max_bytes: u64,
 }
 
@@ -147,26 +154,26 @@ impl Default for ArchiveOptions {
     }
 }
 
-/// Which part of an answer is wanted.
+/// Selects one page of search results.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Page {
-    /// Where the page before ended; `None` for the first.
+    /// The token from the previous page, or `None` for the first page.
     pub after: Option<PageToken>,
-    /// Records wanted, held to [`PAGE_RECORDS_MAX`]; at least one.
+    /// The maximum number of records to return, clamped between 1 and [`PAGE_RECORDS_MAX`].
     pub records_max: usize,
 }
 
-/// Among which conversations one is looked for.
+/// Restricts a search to a cell and a range of close times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Within {
-    /// Of this cell, or of all.
+    /// The cell to search, or `None` for all cells.
     pub cell: Option<u32>,
-    /// Closed in here, Unix milliseconds.
+    /// The range of close times to search, in Unix milliseconds.
     pub closed_ms: RangeInclusive<u64>,
 }
 
 impl Default for Within {
-    /// All.
+    /// Returns a scope that matches every conversation.
     fn default() -> Self {
         Self {
             cell: None,
@@ -175,22 +182,22 @@ impl Default for Within {
     }
 }
 
-/// Where a page newest first ended. Opaque to callers.
+/// A cursor that marks the end of a page of newest-first results. Callers treat it as opaque.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PageToken {
-    /// When the last record before it was closed, Unix milliseconds.
+    /// The close time of the last record of the page, in Unix milliseconds.
     pub closed_ms: u64,
-    /// That record's conversation.
+    /// The conversation ID of the last record of the page.
     pub conversation: u64,
-    /// Its cell, 0 where records of one cell alone are looked for.
+    /// The cell of the last record of the page, or 0 if the search covers a single cell.
     pub cell: u32,
 }
 
-/// Bytes of a token.
+/// Size of a serialized page token, in bytes.
 const TOKEN_BYTES: usize = 20;
 
 impl PageToken {
-    /// The token as bytes, for a client to carry.
+    /// Serializes the token so that it can be sent to a client.
     pub fn to_bytes(self) -> [u8; TOKEN_BYTES] {
         let mut bytes = [0; TOKEN_BYTES];
         bytes[..8].copy_from_slice(&self.closed_ms.to_be_bytes());
@@ -199,7 +206,7 @@ impl PageToken {
         bytes
     }
 
-    /// A token that a client brings back; `None` for anything of another length.
+    /// Deserializes a token received from a client. Returns `None` if the length is wrong.
     pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
         (bytes.len() == TOKEN_BYTES).then(|| Self {
             closed_ms: bytes.get_u64(),
@@ -209,72 +216,72 @@ impl PageToken {
     }
 }
 
-/// Records newest first.
+/// One page of search results, newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// They stand in the order of closing, the last closed first.
+    /// The records, in descending order of close time.
     pub records: Vec<Record>,
-    /// Records of this page that are damaged and therefore left out.
+    /// The records that belong on this page but were omitted because they are damaged.
     pub damaged: Vec<Lost>,
-    /// Where the next page begins; `None` at the end.
+    /// The token for the next page, or `None` if this is the last page.
     pub next: Option<PageToken>,
 }
 
-/// A record of a page that cannot be read here.
+/// A search result that this node cannot read because it is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// Its conversation.
+    /// The ID of the conversation.
     pub conversation: u64,
-    /// How many records of the page stand before it.
+    /// The number of returned records that precede this one on the page.
     pub before: usize,
 }
 
-/// Records in the order of sealing.
+/// One page of records in seal order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sealed {
-    /// They stand in the order of (sealed, conversation).
+    /// The records, sorted by seal index and then by conversation ID.
     pub records: Vec<Record>,
-    /// Records of this page that are damaged and therefore left out.
+    /// The number of records that were omitted from this page because they are damaged.
     pub damaged: u32,
-    /// The last record looked at; the next page begins after it. `None` at the end of the range.
+    /// The position after which the next page starts, or `None` at the end of the range.
     pub next: Option<Sealing>,
 }
 
-/// The hash of one record.
+/// The position and blob hash of one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hashed {
-    /// Its place.
+    /// The record's position in seal order.
     pub at: Sealing,
-    /// The hash of its blob; `None` where the record is damaged.
+    /// The hash of the record's blob, or `None` if the record is damaged.
     pub hash: Option<Hash16>,
 }
 
-/// Hashes in the order of sealing.
+/// One page of record hashes in seal order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hashes {
-    /// They stand in the order of (sealed, conversation).
+    /// The hashes, sorted by seal index and then by conversation ID.
     pub hashes: Vec<Hashed>,
-    /// The last record looked at; the next page begins after it. `None` at the end of the range.
+    /// The position after which the next page starts, or `None` at the end of the range.
     pub next: Option<Sealing>,
 }
 
-/// A fold over a range of blobs.
+/// The hash chain over a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Chained {
-    /// The digest after the last blob.
+    /// The value of the hash chain after the last blob.
     pub digest: Hash16,
-    /// Blobs folded.
+    /// The number of blobs included in the digest.
     pub count: u64,
 }
 
-/// A region of a file that fits no checksum. It is not served.
+/// A region of an archive file that failed validation. Its records are not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The segment.
+    /// The path of the damaged file.
     pub file: PathBuf,
-    /// Where it begins, in bytes.
+    /// The byte offset at which the damage starts.
     pub offset: u64,
-    /// What does not fit.
+    /// A description of the damage.
     pub what: &'static str,
 }
 
@@ -285,21 +292,23 @@ impl fmt::Display for Damage {
     }
 }
 
-/// Something found at opening or later that was put right. To be printed by the node.
+/// A problem that the archive detected at startup or at runtime. The node logs these for the
+/// operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveNotice {
-    /// The end of a file was not written completely before a crash. It was never acknowledged.
+    /// A write that a crash left incomplete was truncated from the end of a file. It had never been
+    /// acknowledged.
     TornTailCut {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// Where the cut lies, in bytes.
+        /// The byte offset at which the file was truncated.
         offset: u64,
     },
-    /// Records are lost here; they are to be fetched from a peer.
+    /// Records are damaged on this node and must be fetched from a peer.
     Damaged(Damage),
-    /// The index was not usable and is built anew from the segments.
+    /// The index was unusable and is being rebuilt from the segment files.
     IndexSetAside {
-        /// What was wrong.
+        /// The reason why the index was unusable.
         why: String,
     },
 }
@@ -309,95 +318,98 @@ impl fmt::Display for ArchiveNotice {
         match self {
             Self::TornTailCut { file, offset } => write!(
                 f,
-                "the last write before a crash was incomplete: {} was cut at byte {offset}; nothing behind it had \
-                 been acknowledged",
+                "the last write before a crash was incomplete: {} was cut off at byte {offset}; \
+                 no acknowledged data was lost",
                 file.display()
             ),
             Self::Damaged(damage) => write!(
                 f,
-                "closed conversations are damaged and not served: {damage}; they are fetched from a peer"
+                "archived conversations are damaged and will not be served: {damage}; they will \
+                 be fetched from a peer"
             ),
             Self::IndexSetAside { why } => write!(
                 f,
-                "the archive's index was set aside and is built anew from its files: {why}"
+                "the archive index was set aside and is being rebuilt from the segment files: {why}"
             ),
         }
     }
 }
 
-/// What opening found.
+/// A summary of what was found when the archive was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenReport {
-    /// Segment files.
+    /// The number of segment files.
     pub files: u64,
-    /// Their bytes.
+    /// The total size of the segment files, in bytes.
     pub bytes: u64,
-    /// What was put right so far.
+    /// The problems detected so far.
     pub notices: Vec<ArchiveNotice>,
-    /// The index is still being built.
+    /// True if the index is still being rebuilt.
     pub rebuilding: bool,
 }
 
-/// How the index is.
+/// Whether the archive index is ready or being rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexState {
-    /// It covers every record.
+    /// The index covers every record.
     Whole,
-    /// It is being built.
+    /// The index is being rebuilt.
     Rebuilding {
-        /// Bytes of segments read.
+        /// The number of segment bytes indexed so far.
         done: u64,
-        /// Bytes of segments to read.
+        /// The total number of segment bytes to index.
         of: u64,
     },
 }
 
-/// How an archive is.
+/// The size and health of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveStatus {
-    /// Bytes of segment files.
+    /// The total size of the segment files, in bytes.
     pub segment_bytes: u64,
-    /// Bytes of the index on disk; 0 for one in memory.
+    /// The size of the index on disk in bytes, or 0 for an in-memory index.
     pub index_bytes: u64,
-    /// Segment files.
+    /// The number of segment files.
     pub files: u64,
-    /// Records that the index covers.
+    /// The number of indexed records.
     pub records: u64,
-    /// The oldest UTC day with a file, in days since 1970-01-01.
+    /// The oldest UTC day that has a file, in days since 1970-01-01.
     pub oldest_day: Option<u32>,
-    /// How the index is.
+    /// Whether the index is ready or being rebuilt.
     pub index: IndexState,
-    /// How often the index was set aside since opening.
+    /// The number of times the index was set aside since the archive was opened.
     pub set_aside: u64,
-    /// Different damaged places found since opening.
+    /// The number of distinct damaged regions found since the archive was opened.
     pub damages: u64,
-    /// The last of them.
+    /// The most recently encountered damaged region.
     pub last_damage: Option<Damage>,
 }
 
-/// What is kept of a cell.
+/// The retention policy for one cell's records, expressed in seal indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
-    /// The cell.
+    /// The cell that the policy applies to.
     pub cell: u32,
-    /// What was sealed up to this entry is kept no longer.
+    /// Records sealed up to and including this log index have expired.
     pub after: u64,
-    /// What was sealed after this entry is never dropped for lack of room.
+    /// Records sealed after this log index are never evicted for lack of space.
     pub spared_after: u64,
-    /// The entries at which ranges end, in order: what goes for lack of room goes up to the next one, because
-    /// what is left of a range has no hash of its own by which it could be checked.
+    /// The log indexes at which verifiable ranges end, in ascending order. Eviction extends to the
+    /// next range end, because a partial range has no hash to verify it against.
     pub ends: Vec<u64>,
-    /// What was sealed after this entry is kept no longer either: others have it. `None` for nothing.
+    /// If set, records sealed after this log index may also be deleted, because other nodes store
+    /// them.
     pub before: Option<u64>,
 }
 
 impl Keep {
-    /// Whether anything is kept no longer.
+    /// Returns true if the policy allows any record to be deleted regardless of disk space.
     pub fn lets_go(&self) -> bool {
         self.after > 0 || self.before.is_some()
     }
 
-    /// Up to where records go when one that was sealed by this entry goes for lack of room.
+    /// Returns the log index up to which records must be evicted if the record sealed at `sealed`
+    /// is evicted.
     pub(super) fn end_of(&self, sealed: u64) -> u64 {
         let at = self.ends.partition_point(|end| *end < sealed);
         let end = self.ends.get(at).copied().unwrap_or(sealed);
@@ -405,108 +417,108 @@ impl Keep {
     }
 }
 
-/// What `prune` dropped.
+/// A summary of what `prune` deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pruned {
-    /// UTC days of which files were dropped, in days since 1970-01-01, oldest first.
+    /// The UTC days from which files were deleted, in days since 1970-01-01, oldest first.
     pub days: Vec<u32>,
-    /// Files.
+    /// The number of files deleted.
     pub files: u64,
-    /// Their bytes.
+    /// The total size of the deleted files, in bytes.
     pub bytes: u64,
-    /// Their records, as far as the index covered them.
+    /// The number of records deleted, not counting those in unindexed files.
     pub records: u64,
 }
 
-/// What one step of the scrub did.
+/// The result of one scrub step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scrubbed {
-    /// Bytes read back and checked.
+    /// The number of bytes read and verified.
     pub bytes: u64,
-    /// Records that fit their hashes.
+    /// The number of records that matched their hashes.
     pub records: u64,
-    /// Damaged regions found.
+    /// The number of newly found damaged regions.
     pub damages: u64,
-    /// The step has reached the end; the next one begins with the oldest file.
+    /// True if the step finished a full pass. The next step starts again with the oldest file.
     pub round_ended: bool,
 }
 
-/// Why an archive could not be opened.
+/// An error from opening the archive.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveOpenError {
-    /// The disk failed.
-    #[error("the archive cannot be opened: {0}")]
+    /// A disk operation failed.
+    #[error("failed to open the archive: {0}")]
     Io(#[from] io::Error),
-    /// Written by a later version.
+    /// A file was written in a newer format version.
     #[error(
-        "{} is written in version {found} of the archive's format, and this program knows version {known}: start \
-         the version of antiphon that wrote it, or a later one",
+        "{} uses archive format version {found}, but this binary supports only up to version \
+         {known}: run the version of antiphon that wrote it, or a later one",
         file.display()
     )]
     NewerFormat {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// The version found.
+        /// The format version of the file.
         found: u8,
-        /// The newest version known.
+        /// The newest format version that this binary supports.
         known: u8,
     },
 }
 
-/// Why an operation of the archive failed.
+/// An error from an archive operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
-    /// The index is being built; ask again.
-    #[error("the archive's index is being built, {done} of {of} bytes are read; ask again")]
+    /// The index is being rebuilt. The caller should retry.
+    #[error("the archive index is being rebuilt ({done} of {of} bytes indexed); retry later")]
     Rebuilding {
-        /// Bytes of segments read.
+        /// The number of segment bytes indexed so far.
         done: u64,
-        /// Bytes of segments to read.
+        /// The total number of segment bytes to index.
         of: u64,
     },
-    /// A record is there and does not fit its checksum or hash. It is not served.
+    /// The record exists but fails its checksum or hash, so it is not served.
     #[error(
         "conversation {conversation} of cell {cell} is damaged in this node's archive: {damage}"
     )]
     Damaged {
-        /// The cell.
+        /// The ID of the cell.
         cell: u32,
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: u64,
-        /// Where.
+        /// The location and description of the damage.
         damage: Damage,
     },
-    /// Another blob was archived before under the same conversation.
-    #[error("conversation {conversation} of cell {cell} is archived already, with other content")]
+    /// The conversation is already archived with a different blob.
+    #[error("conversation {conversation} of cell {cell} is already archived with different content")]
     Conflict {
-        /// The cell.
+        /// The ID of the cell.
         cell: u32,
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: u64,
     },
-    /// A record or batch outside its bounds: a defect of the caller.
+    /// A record or batch exceeds a limit. This is a bug in the caller.
     #[error("conversation {conversation} of cell {cell} cannot be archived: {what}")]
     Refused {
-        /// The cell.
+        /// The ID of the cell.
         cell: u32,
-        /// The conversation.
+        /// The ID of the conversation.
         conversation: u64,
-        /// What is wrong with it.
+        /// A description of the limit that was exceeded.
         what: &'static str,
     },
-    /// The disk is full. Nothing of the batch counts.
-    #[error("the disk of the archive is full: {reason}")]
+    /// The disk is full. No record of the batch is acknowledged.
+    #[error("the archive disk is full: {reason}")]
     NoSpace {
-        /// The disk's words.
+        /// The I/O error message.
         reason: Arc<str>,
     },
-    /// The disk failed. Nothing of the batch counts.
-    #[error("the archive's disk failed: {reason}")]
+    /// A disk operation failed. No record of the batch is acknowledged.
+    #[error("archive I/O failed: {reason}")]
     Io {
-        /// The disk's words.
+        /// The I/O error message.
         reason: Arc<str>,
     },
-    /// The archive was closed, or its task has ended.
+    /// The archive was closed, or its writer task has ended.
     #[error("the archive is closed")]
     Closed,
 }
@@ -521,20 +533,20 @@ impl From<io::Error> for ArchiveError {
     }
 }
 
-/// Why a range could not be folded.
+/// An error from computing the hash chain over a range of records.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
-    /// A record of the range is known and cannot be read: to be fetched from a peer.
-    #[error("cell {cell} lacks conversation {} in this node's archive: {damage}", at.conversation)]
+    /// A record in the range is indexed but unreadable. It must be fetched from a peer.
+    #[error("cell {cell}: conversation {} is unreadable in this node's archive: {damage}", at.conversation)]
     Missing {
-        /// The cell.
+        /// The ID of the cell.
         cell: u32,
-        /// Its place.
+        /// The record's position in seal order.
         at: Sealing,
-        /// Where it is damaged.
+        /// The location and description of the damage.
         damage: Damage,
     },
-    /// The archive could not answer.
+    /// The underlying archive operation failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
 }

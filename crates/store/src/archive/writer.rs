@@ -1,7 +1,8 @@
-//! The archive's task: appends, discards and pruning, one after another.
-//! Promise: what was appended has been synced, read back and compared before it counts; a file whose
-//! write or sync has failed is never written to again.
-//! Not here: lookups, which go on beside it (`lookup`), the index of complete files (`builder`).
+//! The archive's writer task, which runs appends, discards and pruning one at a time.
+//!
+//! A record becomes visible only after it has been synced, read back and compared. A file is never
+//! written again after a failed write or sync. Lookups (`lookup`) and the indexing of rescanned
+//! files (`index_builder`) run concurrently with this task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,21 +28,23 @@ use super::types::{
     CUSTOMER_BYTES_MAX, Keep, NAME_BYTES_MAX, Pruned, Record, Sealing,
 };
 
-/// Records of one file: their entries take some 20 MB of memory while it is written to.
+/// Maximum number of records in one file. Their entries take about 20 MB of memory while the file
+/// is being written.
 const FILE_RECORDS_MAX: u32 = 65_536;
-/// Files written to at once, of all cells and days: of two days, around midnight, for 32 cells. Beyond it the one used least
-/// lately is completed.
+/// Maximum number of files open for writing: two days (around midnight) for 32 cells. Beyond this
+/// limit, the least recently used file is finished.
 const ACTIVE_FILES_MAX: usize = 64;
-/// Records of all of them together, some 80 MB of entries. Beyond it the one with the most is completed.
+/// Maximum number of records in all files open for writing, about 80 MB of entries. Beyond this
+/// limit, the file with the most records is finished.
 const ACTIVE_RECORDS_MAX: u32 = 4 * FILE_RECORDS_MAX;
-/// A segment grows no larger, whatever the options say: places in it have 32 bits.
+/// Hard limit on the segment size, regardless of the options, because record offsets are 32 bits.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// Names tried for a new file, should files lie there that nobody knows of.
+/// Number of file names to try for a new segment, in case unknown files already use some of them.
 const NAME_TRIES_MAX: usize = 16;
 
 pub type Answer<T> = oneshot::Sender<Result<T, ArchiveError>>;
 
-/// What the task receives.
+/// A request to the writer task.
 pub enum Mail {
     Append(Vec<Record>, Answer<()>),
     Discard {
@@ -62,16 +65,16 @@ pub enum Mail {
     Close(oneshot::Sender<()>),
 }
 
-/// A file that is written to.
+/// A segment file that is open for writing.
 struct Active {
     file: Arc<dyn DiskFile>,
     salt: u32,
-    /// Where the next batch goes.
+    /// The file offset of the next batch.
     offset: u64,
-    /// The number of the next batch.
+    /// The sequence number of the next batch.
     batch: u64,
     records: u32,
-    /// When it was used last, in appends.
+    /// The value of the append counter when the file was last written.
     used: u64,
 }
 
@@ -92,11 +95,11 @@ impl Writer {
         }
     }
 
-    /// Runs until closed, or every handle is dropped.
+    /// Processes requests until the archive is closed or every handle is dropped.
     pub async fn run(mut self) {
         let mut closing = None;
         while let Some(mail) = self.mail.recv().await {
-            // Whoever asked may have gone; what it asked for is done all the same.
+            // The caller may have stopped waiting. The request is carried out regardless.
             match mail {
                 Mail::Append(records, answer) => drop(answer.send(self.append(records).await)),
                 Mail::Discard {
@@ -138,7 +141,7 @@ impl Writer {
         if let Some(index) = index
             && let Err(fault) = index.close().await
         {
-            tracing::warn!(%fault, "the archive's index does not close");
+            tracing::warn!(%fault, "failed to close the archive index");
         }
     }
 
@@ -168,7 +171,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Those of `records` that are not there yet. Damaged ones give way to what is appended now.
+    /// Returns the records that are not stored yet. Damaged stored copies are discarded so that the
+    /// new records replace them.
     async fn fresh(&mut self, records: Vec<Record>) -> Result<Vec<Record>, ArchiveError> {
         let queries = records
             .iter()
@@ -208,7 +212,8 @@ impl Writer {
         Ok(fresh)
     }
 
-    /// The file that takes the next batch of a cell and day.
+    /// Returns the file for the next batch of `cell` and `day`, finishing and creating files as
+    /// needed.
     async fn file_for(&mut self, cell: u32, day: u16) -> Result<FileId, ArchiveError> {
         let records: u32 = self.active.values().map(|active| active.records).sum();
         let fullest = self.active.iter().max_by_key(|(_, active)| active.records);
@@ -247,7 +252,7 @@ impl Writer {
                 created => return Ok(created?),
             }
         }
-        Err(io::Error::other("no name is left for another segment of the day").into())
+        Err(io::Error::other("no segment file name is available for this day").into())
     }
 
     async fn create(&mut self, id: FileId) -> io::Result<FileId> {
@@ -267,7 +272,7 @@ impl Writer {
             disk.sync_dir(&dir).await
         };
         if let Err(error) = begun.await {
-            // Gives the space back. A failure leaves a file that the next opening removes.
+            // Free the space. If this fails, the file is removed at the next startup.
             drop(disk.remove(&path).await);
             return Err(error);
         }
@@ -293,7 +298,8 @@ impl Writer {
         Ok(id)
     }
 
-    /// Writes, syncs, reads back and compares; then the records count.
+    /// Writes a batch, syncs it, reads it back and compares it, and only then makes its records
+    /// visible.
     async fn put(&mut self, id: FileId, records: Vec<Record>) -> Result<(), ArchiveError> {
         let Some(active) = self.active.get_mut(&id) else {
             return Err(ArchiveError::Closed);
@@ -315,7 +321,7 @@ impl Writer {
         let read = active.file.read_at(offset, bytes.len()).await?;
         let compare = move || compare(stamp, offset, read, &records);
         let Some(kept) = self.core.compute.run(compare).await else {
-            let what = "what was written is not what is read back";
+            let what = "the data read back differs from the data written";
             let damage = self.core.damaged(id, offset, what);
             return Err(io::Error::other(damage.to_string()).into());
         };
@@ -335,17 +341,20 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends writing to a file after a failure: what it holds goes on to count, the rest is cut off.
+    /// Finishes a file after a failed write. Its acknowledged records remain, and the failed batch
+    /// is truncated.
     async fn abandon(&mut self, id: FileId) {
         let Some(active) = self.active.get(&id) else {
             return;
         };
-        // A failure leaves bytes that are scanned at the next opening; they count only if whole.
+        // If truncation fails, the next startup scans the leftover bytes and accepts only intact
+        // blocks.
         drop(active.file.truncate(active.offset).await);
         self.complete(id).await;
     }
 
-    /// Ends writing to a file: its entries go into the index, or wait in memory until there is room.
+    /// Stops writing to a file and moves its entries to the index. If the disk has no space for
+    /// that, the entries stay in memory.
     async fn complete(&mut self, id: FileId) {
         let Some(active) = self.active.remove(&id) else {
             return;
@@ -356,7 +365,7 @@ impl Writer {
             drop(self.core.disk.remove(&self.core.path(id)).await);
             return;
         }
-        // For the last marker alone; the records are durable.
+        // This sync only persists the last sync marker. The records are already durable.
         drop(active.file.sync().await);
         let has_room = self.core.has_room().await;
         let (index, entries, bytes) = {
@@ -399,7 +408,8 @@ impl Writer {
         self.core.build();
     }
 
-    /// Has the records of a cell in `ranges`, both ends included, give way.
+    /// Discards the records of `cell` in the inclusive `ranges` and marks the affected files for
+    /// reindexing.
     async fn discard(
         &mut self,
         cell: u32,
@@ -457,7 +467,8 @@ impl Writer {
         for (cell, floor) in floors {
             let noted = self.core.store_floor(cell, floor).await;
             match noted.map_err(ArchiveError::from) {
-                // What goes makes room for it. After a crash in between it is fetched once more, and goes again.
+                // Store the watermark after the deletions have freed space. After a crash in
+                // between, the evicted records are fetched again and then evicted again.
                 Err(ArchiveError::NoSpace { .. }) => noted_late.push((cell, floor)),
                 noted => noted?,
             }
@@ -470,7 +481,8 @@ impl Writer {
         for (cell, floor) in noted_late {
             self.core.store_floor(cell, floor).await?;
         }
-        // A file that is made later may get the name of a dropped one.
+        // Remove deleted files from the discards, because a new file may reuse the name of a
+        // deleted one.
         let cells: BTreeSet<u32> = {
             let state = self.core.state.lock();
             let named =
@@ -491,7 +503,7 @@ impl Writer {
     }
 }
 
-/// Refuses what is outside its bounds before anything is written.
+/// Validates a batch against the size limits before anything is written.
 fn check(records: &[Record]) -> Result<(), ArchiveError> {
     let bytes: usize = records.iter().map(|record| record.blob.len()).sum();
     let Some(first) = records.first() else {
@@ -505,26 +517,26 @@ fn check(records: &[Record]) -> Result<(), ArchiveError> {
         })
     };
     if records.len() > APPEND_RECORDS_MAX || (records.len() > 1 && bytes > APPEND_BYTES_MAX) {
-        return refused(first, "its batch is larger than one append takes");
+        return refused(first, "the batch exceeds the record or byte limit for one append");
     }
     for record in records {
         let labels = record.labels.iter().map(|label| &label.name);
         let names = record.agents.iter().chain(labels);
         if record.blob.len() > BLOB_BYTES_MAX {
-            return refused(record, "its content is larger than a record takes");
+            return refused(record, "the content exceeds the size limit for one record");
         }
         let too_many = record.agents.len() > AGENTS_MAX || record.labels.len() > LABELS_MAX;
         if record.customer.len() > CUSTOMER_BYTES_MAX || too_many {
             return refused(
                 record,
-                "its customer's key is too long, or its agents or labels are too many",
+                "the customer key is too long, or there are too many agents or labels",
             );
         }
         if names.into_iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            return refused(record, "a name is too long");
+            return refused(record, "an agent or label name is too long");
         }
         if day_of(record.closed_wall_ms).is_none_or(|day| day == u16::MAX) {
-            return refused(record, "its day of closing is beyond the calendar");
+            return refused(record, "the close time is out of range");
         }
     }
     Ok(())
@@ -541,7 +553,8 @@ fn encode(stamp: Stamp, records: &[Record]) -> Bytes {
     out.into()
 }
 
-/// The records as they were read back, with their places; `None` if they are not those given.
+/// Decodes the bytes that were read back and returns the records with their locations. Returns
+/// `None` if they differ from `records`.
 fn compare(
     stamp: Stamp,
     offset: u64,

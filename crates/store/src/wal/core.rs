@@ -1,6 +1,7 @@
-//! What handles and the log's task share.
-//! Promise: a failure, once set, stays.
-//! Not here: the mailbox; the task must not keep its own senders alive.
+//! State shared by the write-ahead log's handles and its writer task.
+//!
+//! Invariant: once the log has failed, it stays failed. The request sender is deliberately not
+//! stored here, so that the writer task does not keep its own channel open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::types::{Health, Laggard, WalError, WalOptions};
 use crate::GroupId;
 use crate::metrics::Metrics;
 
-/// One group's state. Lock order: a group's state, then `Core::segments`.
+/// The shared state of one group. Lock order: a group's `state` first, then `WalCore::segments`.
 pub struct Group {
     pub id: GroupId,
     pub state: Mutex<State>,
@@ -25,12 +26,12 @@ pub struct Group {
 pub struct Core {
     pub options: WalOptions,
     pub health: watch::Sender<Health>,
-    /// A batch waits for a segment in which it fits.
+    /// True while a batch is waiting for a segment with enough space.
     pub is_rolling: AtomicBool,
     pub metrics: Metrics,
-    /// Where segments go that no group needs, if they are kept at all.
+    /// The audit journal that receives segments no group needs, or `None` if they are deleted.
     pub journal: Option<Journal>,
-    /// All but the prepared one. The last is written to.
+    /// All segments except the preallocated next one. The last is the active segment.
     pub segments: Mutex<BTreeMap<u32, Arc<Segment>>>,
     pub groups: Mutex<BTreeMap<GroupId, Arc<Group>>>,
 }
@@ -57,14 +58,14 @@ impl Core {
         self.segments.lock().get(&number).cloned()
     }
 
-    /// The first failure is the one that is told.
+    /// Marks the log as permanently failed. Only the first failure reason is kept.
     pub fn fail(&self, reason: &str) {
         self.change_health(Health::Failed {
             reason: reason.into(),
         });
     }
 
-    /// Sets the health unless the log has failed.
+    /// Sets the health, unless the log has already failed.
     pub fn change_health(&self, health: Health) {
         self.health.send_if_modified(|present| {
             let changes = !matches!(present, Health::Failed { .. }) && *present != health;
@@ -84,7 +85,7 @@ impl Core {
         }
     }
 
-    /// Why the log takes nothing any more.
+    /// Returns the error that explains why the log no longer accepts operations.
     pub fn end(&self) -> WalError {
         self.check().err().unwrap_or(WalError::Closed)
     }
@@ -111,7 +112,7 @@ impl Core {
         laggards
     }
 
-    /// The oldest segment that some group needs, if any does.
+    /// Returns the number of the oldest segment that any group still needs.
     pub fn oldest_needed(&self) -> Option<u32> {
         let groups = self.all_groups();
         groups

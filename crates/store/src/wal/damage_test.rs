@@ -1,4 +1,5 @@
-//! Tests of what the log does with damage: cut, refused with its place, never served.
+//! Tests of log corruption handling: torn tails are truncated, other damage is reported with its
+//! location, and damaged data is never served.
 
 use bytes::Bytes;
 use runtime::memory::{self, MemoryDisk, Unsynced};
@@ -6,7 +7,7 @@ use runtime::memory::{self, MemoryDisk, Unsynced};
 use super::wal_test::*;
 use super::*;
 
-/// Where the bytes of `payload` stand in a segment.
+/// Returns the offset of `payload` in segment `number`.
 fn find(disk: &MemoryDisk, number: u32, payload: &str) -> u64 {
     let content = disk.content(&segment(number)).unwrap();
     content
@@ -16,7 +17,7 @@ fn find(disk: &MemoryDisk, number: u32, payload: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn damage_in_a_batch_with_a_marker_is_refused_with_its_place() {
+async fn damage_in_a_synced_batch_is_reported_with_its_location() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "first")]).await.unwrap();
@@ -35,7 +36,7 @@ async fn damage_in_a_batch_with_a_marker_is_refused_with_its_place() {
 }
 
 #[tokio::test]
-async fn damage_before_a_later_batch_is_refused_even_without_its_marker() {
+async fn damage_before_a_later_batch_is_fatal_even_without_its_marker() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "first")]).await.unwrap();
@@ -43,20 +44,20 @@ async fn damage_before_a_later_batch_is_refused_even_without_its_marker() {
     let disk = disk.crash(&Unsynced::Kept);
     let at = find(&disk, 1, "first");
     disk.damage(&segment(1), at, &[1]);
-    // The marker stands behind the padded record.
+    // Also destroy the sync marker, which follows the padded record.
     disk.damage(&segment(1), at + 8, &[0xff; 24]);
     let error = try_open(&disk, OPTIONS).await.err().unwrap();
     assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
-    assert!(error.to_string().contains("new id"), "{error}");
+    assert!(error.to_string().contains("new node ID"), "{error}");
 }
 
 #[tokio::test]
-async fn a_damaged_last_batch_without_marker_is_cut_and_said() {
+async fn damaged_last_batch_without_marker_is_truncated_and_reported() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "first")]).await.unwrap();
     store(&log, vec![entry(2, "second")]).await.unwrap();
-    // The marker of the last batch was not synced.
+    // The sync marker of the last batch was not itself synced.
     let disk = disk.crash(&Unsynced::Lost);
     disk.damage(&segment(1), find(&disk, 1, "second"), &[1]);
     let (wal, notices) = try_open(&disk, OPTIONS).await.unwrap();
@@ -76,11 +77,11 @@ async fn a_damaged_last_batch_without_marker_is_cut_and_said() {
 }
 
 #[tokio::test]
-async fn what_a_killed_process_left_unsynced_is_synced_before_it_is_shown() {
+async fn recovery_syncs_unsynced_entries_before_exposing_them() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     settle().await;
-    // The write goes through, the sync does not.
+    // The write succeeds, but the sync does not.
     disk.faults(|faults| faults.power_lost_after = Some(1));
     assert!(store(&log, vec![entry(1, "a")]).await.is_err());
     let disk = disk.crash(&Unsynced::Kept);
@@ -90,18 +91,19 @@ async fn what_a_killed_process_left_unsynced_is_synced_before_it_is_shown() {
 }
 
 #[tokio::test]
-async fn power_lost_during_recovery_leaves_no_marker_ahead_of_what_it_covers() {
-    // Over several sectors, so that a part of it can be lost.
+async fn power_loss_during_recovery_never_persists_a_marker_before_its_batch() {
+    // The payload spans several sectors, so that it can be partially lost.
     let text = "a".repeat(2_000);
     for (operations, seed) in (0..40).flat_map(|at| (0..8).map(move |seed| (at, seed))) {
         let disk = MemoryDisk::default();
         let log = open(&disk).await.group(GROUP);
         settle().await;
-        // A process was killed: the entry is in the file, and no sync has made it durable.
+        // Simulate a killed process: the entry is in the file but has not been synced.
         disk.faults(|faults| faults.power_lost_after = Some(1));
         assert!(store(&log, vec![entry(1, &text)]).await.is_err());
         let disk = disk.crash(&Unsynced::Kept);
-        // The next one reads it and loses power; each sector of what it wrote is there or not.
+        // The next process loses power during recovery. Each unsynced sector is randomly kept or
+        // lost.
         disk.faults(|faults| faults.power_lost_after = Some(operations));
         if let Ok((wal, _)) = try_open(&disk, OPTIONS).await {
             settle().await;
@@ -117,9 +119,10 @@ async fn power_lost_during_recovery_leaves_no_marker_ahead_of_what_it_covers() {
 }
 
 #[tokio::test]
-async fn a_segment_that_a_killed_process_prepared_is_durable_before_it_is_used() {
+async fn segment_preallocated_by_a_killed_process_is_synced_before_use() {
     let mut disk = MemoryDisk::default();
-    // The process dies after each number of operations, so also between rename and sync.
+    // Kill the process after every possible number of operations, including between the rename and
+    // the sync.
     for operations in 0..60 {
         disk.faults(|faults| faults.power_lost_after = Some(operations));
         drop(try_open(&disk, OPTIONS).await);
@@ -134,14 +137,14 @@ async fn a_segment_that_a_killed_process_prepared_is_durable_before_it_is_used()
 }
 
 #[tokio::test]
-async fn a_segment_that_is_cut_short_is_refused_and_no_torn_tail() {
+async fn truncated_segment_is_reported_as_damage_not_as_a_torn_tail() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "first")]).await.unwrap();
     store(&log, vec![entry(2, "second")]).await.unwrap();
     settle().await;
     let disk = disk.crash(&Unsynced::Kept);
-    // In the middle of what is acknowledged, right behind the head, and all of it.
+    // Truncate inside acknowledged data, then just after the header, then to zero length.
     for bytes in [find(&disk, 1, "second"), 40, 0] {
         disk.cut_file(&segment(1), bytes);
         let error = try_open(&disk, OPTIONS).await.err().unwrap();
@@ -150,7 +153,7 @@ async fn a_segment_that_is_cut_short_is_refused_and_no_torn_tail() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_refused() {
+async fn missing_segment_prevents_opening() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     store_many(&wal.group(GROUP), 1..41).await;
@@ -159,7 +162,8 @@ async fn a_missing_segment_is_refused() {
         disk: Arc::new(disk.clone()),
         ..memory::env(1)
     };
-    // First a gap; then no gap, but the oldest entries are missing.
+    // First leave a gap between segments. Then remove the segments before the gap, so that only the
+    // oldest entries are missing.
     for gone in [&[3][..], &[1, 2]] {
         for number in gone {
             env.disk.remove(&segment(*number)).await.unwrap();
@@ -170,7 +174,7 @@ async fn a_missing_segment_is_refused() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_is_not_served_by_a_running_log() {
+async fn running_log_does_not_serve_a_corrupt_entry() {
     let disk = MemoryDisk::default();
     let (wal, _) = try_open(&disk, NO_CACHE).await.unwrap();
     let log = wal.group(GROUP);
@@ -190,7 +194,7 @@ async fn a_flipped_bit_is_not_served_by_a_running_log() {
 }
 
 #[tokio::test]
-async fn a_payload_that_looks_like_a_frame_does_not_turn_a_torn_tail_into_a_loss() {
+async fn payload_that_resembles_a_frame_does_not_make_a_torn_tail_fatal() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     let mut forged = Vec::new();

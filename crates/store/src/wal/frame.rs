@@ -1,6 +1,8 @@
-//! Frames of the log: what stands in a segment, byte by byte.
-//! Promise: what was put is what is read; a body that cannot be read is no frame.
-//! Not here: checksums and padding (`crate::frame`), which frames follow which (`recover`, `writer`).
+//! Encoding and decoding of the frames in a write-ahead log segment.
+//!
+//! Every frame round-trips exactly, and a frame whose body cannot be decoded is treated as invalid.
+//! Checksums and padding are in `crate::frame`. The order of frames is defined by `writer` and
+//! `recover`.
 
 use bytes::{Buf, Bytes};
 
@@ -10,34 +12,34 @@ use crate::frame::{Form, FrameHead};
 
 pub use crate::frame::{HEAD_BYTES, NoFrame, padded};
 
-/// The version written, and the newest one read.
+/// The format version that is written, which is also the newest that can be read.
 pub const FORMAT: u8 = 1;
-/// The files of the log.
+/// The file format of log segments.
 pub const LOG: Form = Form {
     version: FORMAT,
     file_magic: *b"antiplog",
     frame_magic: MAGIC,
 };
-/// A batch's head: its body is the length of the batch.
+/// Size of a batch header frame, whose body is the length of the batch.
 pub const BATCH_HEAD_BYTES: usize = HEAD_BYTES + 8;
-/// A marker has no body.
+/// Size of a sync marker frame, which has no body.
 pub const MARKER_BYTES: usize = HEAD_BYTES;
-/// Of an entry: all but the payload.
+/// Size of an entry frame without its payload.
 pub const ENTRY_BYTES: usize = HEAD_BYTES + 40;
 const MAGIC: u16 = 0xa47f;
 
-/// An entry's place and the chain up to it.
+/// An entry ID together with the value of the group's hash chain at that entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
     pub id: EntryId,
     pub chain: Chain,
 }
 
-/// What a group's log was when a segment began; stands at the head of each segment, so that older
-/// segments can go.
+/// The state of a group's log at the start of a segment. It is written at the beginning of every
+/// segment so that older segments can be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restated {
-    /// The first entry held.
+    /// The index of the first entry that is still in the log.
     pub first: u64,
     pub purged: Option<Base>,
     pub last: Option<Base>,
@@ -45,24 +47,24 @@ pub struct Restated {
     pub committed: Option<Bytes>,
 }
 
-/// The content of a frame.
+/// The decoded body of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Begins a batch of this many bytes, itself included.
+    /// Starts a batch of `bytes` bytes, including this frame.
     BatchHead {
         bytes: u64,
     },
-    /// The sync of the frame's batch has returned.
+    /// A sync marker: evidence that the sync of this frame's batch completed.
     Marker,
     Entry {
         at: Base,
         payload: Bytes,
     },
-    /// Everything after this entry is removed; everything for `None`.
+    /// Removes all entries after `keep`, or all entries if it is `None`.
     Truncate {
         keep: Option<Base>,
     },
-    /// Everything up to this entry is removed.
+    /// Removes all entries up to and including `upto`.
     Purge {
         upto: Base,
     },
@@ -71,17 +73,17 @@ pub enum Body {
     State(Restated),
 }
 
-/// A frame read back.
+/// A decoded log frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub group: GroupId,
     pub batch: u64,
     pub body: Body,
-    /// Bytes to the next frame.
+    /// The size of the frame including padding, which is the distance to the next frame.
     pub bytes: usize,
 }
 
-/// What every frame of one batch shares.
+/// The values shared by all frames of one batch.
 #[derive(Clone, Copy)]
 pub struct Stamp {
     pub salt: u32,
@@ -89,7 +91,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Adds a frame to `out`.
+    /// Encodes a frame and appends it to `out`.
     pub fn put(self, out: &mut Vec<u8>, group: GroupId, body: &Body) {
         let start = out.len();
         out.resize(start + HEAD_BYTES, 0);
@@ -97,7 +99,7 @@ impl Stamp {
         self.seal(out, start, group, body.kind());
     }
 
-    /// Adds an entry without copying its payload twice.
+    /// Appends an entry frame to `out`, copying the payload only once.
     pub fn put_entry(self, out: &mut Vec<u8>, group: GroupId, at: &Base, payload: &[u8]) {
         let start = out.len();
         out.resize(start + HEAD_BYTES, 0);
@@ -106,7 +108,7 @@ impl Stamp {
         self.seal(out, start, group, KIND_ENTRY);
     }
 
-    /// Writes the head of a batch into the room left for it at the start of `batch`.
+    /// Writes the batch header into the space reserved for it at the start of `batch`.
     pub fn put_batch_head(self, batch: &mut [u8]) {
         let mut head = Vec::with_capacity(BATCH_HEAD_BYTES);
         self.put(
@@ -119,7 +121,7 @@ impl Stamp {
         batch[..BATCH_HEAD_BYTES].copy_from_slice(&head);
     }
 
-    /// The marker of this batch.
+    /// Returns the sync marker frame for this batch.
     pub fn marker(self) -> Bytes {
         let mut out = Vec::with_capacity(MARKER_BYTES);
         self.put(&mut out, GroupId(0), &Body::Marker);
@@ -136,11 +138,11 @@ impl Stamp {
     }
 }
 
-/// Reads the frame at `offset`.
+/// Parses and validates the frame at `offset`.
 pub fn parse(salt: u32, bytes: &Bytes, offset: usize) -> Result<Frame, NoFrame> {
     let raw = LOG.parse(salt, bytes, offset)?;
     if raw.head.batch == u64::MAX {
-        return Err(NoFrame::Invalid); // nor could a batch follow that one
+        return Err(NoFrame::Invalid); // No batch could follow this one.
     }
     let body = Body::get(raw.head.kind, raw.body).ok_or(NoFrame::Invalid)?;
     Ok(Frame {
@@ -151,7 +153,8 @@ pub fn parse(salt: u32, bytes: &Bytes, offset: usize) -> Result<Frame, NoFrame> 
     })
 }
 
-/// What the damaged bytes at `offset` say about group and index, if they look like an entry.
+/// Extracts the group and index from damaged bytes at `offset` if they still resemble an entry
+/// frame. The result is unverified.
 pub fn guess_entry(bytes: &[u8], offset: usize) -> Option<(GroupId, u64)> {
     let mut frame = bytes
         .get(offset..)
@@ -208,8 +211,8 @@ impl Body {
         }
     }
 
-    /// A body with more behind it than its kind has is none: what is behind could change, and with it the
-    /// checksum.
+    /// Decodes a frame body. Trailing bytes make it invalid, because they could be altered to
+    /// change the checksum without changing the content.
     fn get(kind: u8, mut body: Bytes) -> Option<Self> {
         let found = Self::get_first(kind, &mut body)?;
         body.is_empty().then_some(found)
@@ -231,7 +234,8 @@ impl Body {
             KIND_PURGE => Self::Purge {
                 upto: get_base(body)?,
             },
-            // Copied: they are kept, and must not keep a whole segment in memory.
+            // Copy these long-lived values, so that they do not keep the whole segment buffer in
+            // memory.
             KIND_VOTE => Self::Vote(Bytes::copy_from_slice(&std::mem::take(body))),
             KIND_COMMITTED => Self::Committed(Bytes::copy_from_slice(&std::mem::take(body))),
             KIND_STATE => Self::State(Restated {
@@ -253,7 +257,8 @@ fn put_base(out: &mut Vec<u8>, base: &Base) {
     out.extend_from_slice(&base.chain.0);
 }
 
-/// Nothing could follow the last number: no log has an entry there.
+/// Decodes an entry ID and its chain hash. Rejects the index `u64::MAX`, because no entry could
+/// follow it.
 fn get_base(body: &mut Bytes) -> Option<Base> {
     let index = body
         .try_get_u64_le()
@@ -290,7 +295,7 @@ fn put_optional<T>(out: &mut Vec<u8>, value: Option<&T>, put: impl FnOnce(&mut V
     }
 }
 
-/// The outer option is whether the bytes could be read.
+/// Decodes an optional value. The outer `Option` is `None` if the bytes are malformed.
 fn get_optional<T>(
     body: &mut Bytes,
     get: impl FnOnce(&mut Bytes) -> Option<T>,
@@ -318,14 +323,14 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_behind_which_nothing_can_follow_is_none() {
+    fn frame_with_maximum_index_or_batch_number_is_invalid() {
         assert!(parse(7, &entry(u64::MAX - 1, u64::MAX - 1), 0).is_ok());
         assert_eq!(parse(7, &entry(u64::MAX, 1), 0), Err(NoFrame::Invalid));
         assert_eq!(parse(7, &entry(1, u64::MAX), 0), Err(NoFrame::Invalid));
     }
 
     #[test]
-    fn a_frame_with_more_than_its_kind_has_is_none() {
+    fn frame_with_trailing_bytes_is_invalid() {
         let framed = |behind: &[u8]| {
             let mut out = vec![0; HEAD_BYTES];
             Body::BatchHead { bytes: 64 }.put(&mut out);

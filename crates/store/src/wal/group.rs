@@ -1,7 +1,7 @@
-//! The handle of one group's log.
-//! Promise: writes of one group reach the log in the order in which they changed the view; reads give
-//! checked entries or an error.
-//! Not here: batching (`writer`).
+//! The handle through which one Raft group reads and writes its log.
+//!
+//! Invariant: a group's writes reach the log in the order in which they updated its in-memory view.
+//! Reads return verified entries or an error. Batching is in `writer`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,14 +19,17 @@ use super::types::{Chain, EntryId, Health, Kept, PAYLOAD_BYTES_MAX, Record, WalE
 use super::writer::{Answer, Done, Mail, Operation, Work};
 use crate::GroupId;
 
-/// Bytes read from a segment at once: neighbours of one group come with few reads, and records of
-/// other groups between them are not read for long.
+/// Maximum size of one segment read. It is large enough to fetch a group's nearby entries in few
+/// reads, and it limits how much of other groups' interleaved data is read.
 const READ_SPAN_BYTES_MAX: u64 = 1 << 20;
-/// What an operation without payload counts in the queue.
+/// The number of bytes that an operation counts against the write queue limit, in addition to its
+/// payload.
 const SMALL_BYTES: usize = 64;
 
-/// The log and vote of one group. Cheap to clone. Writes of one group take effect in the order in
-/// which their calls got past the wait for room; a caller that needs an order awaits each call.
+/// The log and vote of one Raft group. Cheap to clone.
+///
+/// Writes take effect in the order in which they obtain space in the write queue. A caller that
+/// needs a specific order must await each call before making the next.
 #[derive(Clone)]
 pub struct GroupLog {
     pub(super) group: Arc<Group>,
@@ -35,7 +38,7 @@ pub struct GroupLog {
     pub(super) room: Arc<Semaphore>,
 }
 
-/// What a read does next.
+/// The next step of a read: finish, return cached entries or read from a segment.
 enum Step {
     End,
     Cached(Vec<Record>),
@@ -47,51 +50,52 @@ enum Step {
 }
 
 impl GroupLog {
-    /// The group.
+    /// Returns the ID of the group.
     pub fn id(&self) -> GroupId {
         self.group.id
     }
 
-    /// Whether what is appended now waits until somebody makes room on the disk: what was prepared is used up, by whichever group.
+    /// Returns true if appends are blocked until disk space is freed, because the preallocated
+    /// space that all groups share is used up.
     pub fn is_full(&self) -> bool {
         self.core.is_rolling.load(Ordering::Relaxed)
             && matches!(*self.core.health.borrow(), Health::NoSpace { .. })
     }
 
-    /// The last entry, or the purged one when nothing follows it.
+    /// Returns the ID of the last entry, or of the last purged entry if no entry follows it.
     pub fn last(&self) -> Option<EntryId> {
         self.group.state.lock().view.last
     }
 
-    /// The last entry that was purged.
+    /// Returns the ID of the last purged entry.
     pub fn purged(&self) -> Option<EntryId> {
         self.group.state.lock().view.purged
     }
 
-    /// The place of the entry at `index`, if it is held (the purged one included).
+    /// Returns the ID of the entry at `index` if it is in the log or is the last purged entry.
     pub fn entry_id(&self, index: u64) -> Option<EntryId> {
         self.group.state.lock().view.entry_id(index)
     }
 
-    /// The same of an entry that is durable.
+    /// Returns the ID of the entry at `index` like `entry_id`, but only if the entry is durable.
     pub fn durable_id(&self, index: u64) -> Option<EntryId> {
         let state = self.group.state.lock();
         let held = state.view.entry_id(index);
         held.filter(|_| state.cache.is_durable(index))
     }
 
-    /// The vote kept last.
+    /// Returns the most recently saved vote.
     pub fn vote(&self) -> Option<Bytes> {
         self.group.state.lock().view.vote.clone()
     }
 
-    /// The committed position kept last.
+    /// Returns the most recently saved commit position.
     pub fn committed(&self) -> Option<Bytes> {
         self.group.state.lock().view.committed.clone()
     }
 
-    /// The chain at `index`; `None` when the entry is purged (except the last purged one), not there,
-    /// or not yet written.
+    /// Returns the chain hash at `index`. Returns `None` if the entry does not exist, has not been
+    /// written yet, or was purged and is not the last purged entry.
     pub fn chain(&self, index: u64) -> Option<Chain> {
         let state = self.group.state.lock();
         state
@@ -100,7 +104,7 @@ impl GroupLog {
             .and_then(|_| state.written.chain(index))
     }
 
-    /// What the log keeps of the entry at `index`, durable or not.
+    /// Returns where the entry at `index` is stored, whether or not it is durable yet.
     pub fn kept(&self, index: u64) -> Kept {
         let place = {
             let state = self.group.state.lock();
@@ -126,9 +130,11 @@ impl GroupLog {
         }
     }
 
-    /// Appends entries that follow the last one; waits for room in the queue. When it returns they
-    /// can be read. `done` is called once, when they are durable or never will be; not at all if this
-    /// call fails.
+    /// Appends entries directly after the last one, waiting for space in the write queue if
+    /// necessary.
+    ///
+    /// The entries are readable when this returns. `done` is called exactly once, when they are
+    /// durable or have permanently failed. It is not called if this method returns an error.
     pub async fn append(
         &self,
         records: Vec<Record>,
@@ -142,14 +148,14 @@ impl GroupLog {
             .iter()
             .find(|record| record.payload.len() > PAYLOAD_BYTES_MAX)
         {
-            return Err(self.misplaced(record.index, "its payload is larger than the log takes"));
+            return Err(self.misplaced(record.index, "the payload exceeds the size limit"));
         }
         self.submit(bytes, Box::new(done), |state, ticket| {
             let mut next = state.view.next_index();
             for record in &records {
                 if next.is_some_and(|next| next != record.index) {
                     return Err(
-                        self.misplaced(record.index, "it does not follow the entry before it")
+                        self.misplaced(record.index, "the index does not follow the previous entry")
                     );
                 }
                 next = Some(record.index + 1);
@@ -163,7 +169,8 @@ impl GroupLog {
         .await
     }
 
-    /// Removes every entry after `keep`, all that is not purged for `None`. Durable when it resolves.
+    /// Removes all entries after index `keep`, or all unpurged entries if it is `None`. The change
+    /// is durable when this returns.
     pub async fn truncate_after(&self, keep: Option<u64>) -> Result<(), WalError> {
         self.settled(SMALL_BYTES, |state| {
             let keep = match keep.and_then(|index| state.view.entry_id(index)) {
@@ -182,8 +189,10 @@ impl GroupLog {
         .await
     }
 
-    /// Removes every entry up to `upto`. Where `upto` lies beyond the log, as after a snapshot from
-    /// the leader, `chain` is the chain of that snapshot. Durable when it resolves.
+    /// Removes all entries up to and including `upto`. The change is durable when this returns.
+    ///
+    /// If `upto` is beyond the end of the log, as it is after installing a snapshot from the
+    /// leader, `chain` must be that snapshot's chain hash.
     pub async fn purge(&self, upto: EntryId, chain: Option<Chain>) -> Result<(), WalError> {
         if self
             .purged()
@@ -199,8 +208,11 @@ impl GroupLog {
         .await
     }
 
-    /// Writes all that the group holds once more, so that older segments can go: for a group that is not purged any more.
-    /// Nothing changes for who reads the log. Nothing is done where it holds more than `bytes_max` or changes meanwhile.
+    /// Rewrites all of the group's entries into the active segment so that older segments can be
+    /// removed.
+    ///
+    /// This is for groups whose log is no longer being purged, and readers see no change. Does
+    /// nothing if the entries exceed `bytes_max` bytes or the log changes during the call.
     pub async fn carry(&self, bytes_max: usize) -> Result<(), WalError> {
         let (held, bytes) = {
             let state = self.group.state.lock();
@@ -219,7 +231,7 @@ impl GroupLog {
         .await
     }
 
-    /// Keeps the vote, opaque here. Durable when it resolves.
+    /// Saves the group's vote, which is opaque to the log. The vote is durable when this returns.
     pub async fn save_vote(&self, vote: Bytes) -> Result<(), WalError> {
         self.settled(SMALL_BYTES, |state| {
             state.view.vote = Some(vote.clone());
@@ -228,8 +240,8 @@ impl GroupLog {
         .await
     }
 
-    /// Keeps the committed position, opaque here, with the next batch. Never waited for: where the
-    /// queue is full the next one replaces it.
+    /// Saves the group's opaque commit position with the next batch, without waiting. If the queue
+    /// is full, the write is dropped and the next call supersedes it.
     pub fn save_committed(&self, committed: Bytes) {
         self.group.state.lock().view.committed = Some(committed.clone());
         drop(
@@ -238,8 +250,10 @@ impl GroupLog {
         );
     }
 
-    /// Entries of `range` in order, from the first that is held, at most `max_bytes` of payload but
-    /// at least one; empty when none is held.
+    /// Reads the entries in `range` in order, starting at the first one that is still in the log.
+    ///
+    /// Returns at most `max_bytes` of payload, but always at least one entry if any exists. Returns
+    /// an empty vector if none does.
     pub async fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Record>, WalError> {
         self.core.check()?;
         let truncations = self.group.state.lock().truncations;
@@ -265,7 +279,8 @@ impl GroupLog {
                 } => self.read_segment(&segment, first, &places).await?,
             };
             for record in more {
-                // A purge may have moved the start; a gap inside is never served.
+                // A concurrent purge may have moved the start of the log. Stop instead of returning
+                // a gap.
                 if !records.is_empty()
                     && (record.index != at
                         || record.payload.len() > max_bytes.saturating_sub(bytes))
@@ -303,7 +318,8 @@ impl GroupLog {
         }
     }
 
-    /// Reads records that stand near each other in one segment; `first` is the index of the first.
+    /// Reads and verifies nearby entries from one segment with a single disk read. `first` is the
+    /// index of the first entry.
     async fn read_segment(
         &self,
         segment: &Segment,
@@ -339,7 +355,8 @@ impl GroupLog {
                         term,
                         leader_node,
                         index,
-                        // A part of what was read would keep all of it in memory.
+                        // Copy the payload, because a slice would keep the whole read buffer in
+                        // memory.
                         payload: Bytes::copy_from_slice(&payload),
                     });
                 }
@@ -356,21 +373,21 @@ impl GroupLog {
         Ok(records)
     }
 
-    /// Submits and waits until durable.
+    /// Submits an operation and waits until it is durable.
     async fn settled(
         &self,
         bytes: usize,
         make: impl FnOnce(&mut State) -> Work,
     ) -> Result<(), WalError> {
         let (reply, answer) = oneshot::channel();
-        // The caller may stop waiting; the work is done all the same.
+        // The caller may stop waiting. The operation is carried out regardless.
         let done = Box::new(move |outcome| drop(reply.send(outcome)));
         self.submit(bytes, done, |state, _| Ok(make(state))).await?;
         answer.await.unwrap_or_else(|_| Err(self.core.end()))
     }
 
-    /// Waits for room, then changes the view and hands over the work under one lock, so that both
-    /// have one order.
+    /// Waits for space in the write queue, then updates the view and enqueues the operation under
+    /// one lock, so that both see the same order.
     async fn submit(
         &self,
         bytes: usize,
@@ -419,7 +436,8 @@ fn take_cached(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Record
         .cache
         .from(range.start)
         .take((range.end - range.start) as usize);
-    // One more than the bound allows: the caller takes it if it is the first, or drops it.
+    // Take one entry beyond the limit. The caller keeps it only if it is the first entry of the
+    // result.
     let fitting = wanted.take_while(|record| {
         let fits = bytes <= max_bytes;
         bytes += record.payload.len();
@@ -428,7 +446,8 @@ fn take_cached(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Record
     fitting.cloned().collect()
 }
 
-/// Places of `range` that one read of one segment covers; at least one.
+/// Returns the locations of the leading entries of `range` that one read of one segment can cover,
+/// at least one if any is stored.
 fn span(state: &State, range: Range<u64>, max_bytes: usize) -> Vec<Place> {
     let mut places: Vec<Place> = Vec::new();
     let limit =

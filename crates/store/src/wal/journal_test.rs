@@ -1,4 +1,4 @@
-//! Claims about the audit journal, one event each.
+//! Tests of the audit journal.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::*;
 
 const DAY_MS: u64 = 86_400_000;
 const OTHER: GroupId = GroupId(2);
-/// A journal of the log of these tests that keeps everything.
+/// Journal limits large enough to retain every segment in these tests.
 const ALL: JournalOptions = JournalOptions {
     days: 30,
     max_bytes: u64::MAX,
@@ -32,7 +32,7 @@ async fn kept(disk: &MemoryDisk, clock: &ManualClock, bounds: JournalOptions) ->
     Wal::open(&env, dir(), options).await.unwrap().0
 }
 
-/// Writes entries over several segments and purges all but the last of them.
+/// Writes enough entries to span several segments, then purges all but the last entry.
 async fn fill(wal: &Wal, from: u64, to: u64) {
     store_many(&wal.group(GROUP), from..to + 1).await;
     wal.group(GROUP).purge(id(to - 1), None).await.unwrap();
@@ -51,7 +51,7 @@ async fn read(disk: &MemoryDisk) -> JournalContent {
 }
 
 #[tokio::test]
-async fn a_segment_that_no_group_needs_is_moved_byte_for_byte_and_stays_over_a_restart() {
+async fn unneeded_segment_is_moved_unchanged_and_survives_a_restart() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = kept(&disk, &clock, ALL).await;
     store_many(&wal.group(GROUP), 1..21).await;
@@ -73,7 +73,7 @@ async fn a_segment_that_no_group_needs_is_moved_byte_for_byte_and_stays_over_a_r
 }
 
 #[tokio::test]
-async fn without_a_journal_segments_are_removed_and_no_days_keep_none() {
+async fn segments_are_deleted_without_a_journal_or_with_zero_retention() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = open(&disk).await;
     fill(&wal, 1, 20).await;
@@ -92,7 +92,7 @@ async fn without_a_journal_segments_are_removed_and_no_days_keep_none() {
 }
 
 #[tokio::test]
-async fn what_is_too_old_goes_at_a_sweep_at_a_start_and_at_a_purge() {
+async fn expired_segments_are_deleted_on_sweep_startup_and_purge() {
     let bounds = JournalOptions { days: 2, ..ALL };
     for way in 0..3 {
         let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
@@ -125,7 +125,7 @@ async fn what_is_too_old_goes_at_a_sweep_at_a_start_and_at_a_purge() {
 }
 
 #[tokio::test]
-async fn what_is_too_much_goes_the_oldest_first() {
+async fn size_limit_deletes_oldest_segments_first() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let max_bytes = 3 * 4_096;
     let bounds = JournalOptions { max_bytes, ..ALL };
@@ -133,7 +133,7 @@ async fn what_is_too_much_goes_the_oldest_first() {
     fill(&wal, 1, 60).await;
     let status = wal.journal().unwrap().status();
     assert_eq!((status.segments, status.bytes), (3, max_bytes));
-    // The log goes on where the journal ends.
+    // There is no gap between the end of the journal and the start of the log.
     let content = read(&disk).await;
     assert_eq!(content.problems, []);
     let [group] = &content.groups[..] else {
@@ -147,19 +147,20 @@ async fn what_is_too_much_goes_the_oldest_first() {
         ..ALL
     };
     let wal = kept(&disk, &clock, less).await;
-    assert_eq!(wal.journal().unwrap().status().segments, 1, "at the start");
+    assert_eq!(wal.journal().unwrap().status().segments, 1, "the limit should be enforced at startup");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_fills_up_takes_the_journal_before_the_log_waits() {
+async fn full_disk_shrinks_the_journal_before_blocking_the_log() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = kept(&disk, &clock, ALL).await;
     disk.faults(|faults| faults.capacity_bytes = Some(20 * 4_096));
     let health = wal.health();
-    // Far more than the disk holds, and the log never needs more than a few segments.
+    // Write far more than the disk holds, while the log itself never needs more than a few
+    // segments.
     for turn in 0..20 {
         fill(&wal, turn * 20 + 1, turn * 20 + 20).await;
-        assert_eq!(*health.borrow(), Health::Good, "turn {turn}");
+        assert_eq!(*health.borrow(), Health::Good, "iteration {turn}");
     }
     assert!(!health.has_changed().unwrap());
     let status = wal.journal().unwrap().status();
@@ -175,7 +176,7 @@ async fn a_disk_that_fills_up_takes_the_journal_before_the_log_waits() {
 }
 
 #[tokio::test]
-async fn room_that_others_took_is_given_back_at_the_next_sweep() {
+async fn sweep_restores_the_minimum_free_space() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let bounds = JournalOptions {
         free_bytes_min: 2 * 4_096,
@@ -193,9 +194,11 @@ async fn room_that_others_took_is_given_back_at_the_next_sweep() {
     let pruned = wal.journal().unwrap().sweep().await.unwrap();
     assert_eq!(pruned.segments, 2, "{before:?}");
     assert!(disk.free_space(dir()).await.unwrap() >= bounds.free_bytes_min);
-    // A disk that is full without the journal: nothing is kept and nothing stays in the log either.
+    // If the disk is full even without the journal, unneeded segments are kept in neither the
+    // journal nor the log.
     disk.faults(|faults| faults.capacity_bytes = Some(0));
-    // What a removal frees is reckoned, not asked: some disks say so later only.
+    // Each sweep calculates the space that it freed instead of querying the disk, so several sweeps
+    // are needed here.
     while wal.journal().unwrap().sweep().await.unwrap().segments > 0 {}
     assert_eq!(files(&disk), [] as [PathBuf; 0]);
     fill(&wal, 61, 62).await;
@@ -204,7 +207,7 @@ async fn room_that_others_took_is_given_back_at_the_next_sweep() {
 }
 
 #[tokio::test]
-async fn a_folder_that_cannot_be_used_is_said_and_stops_nothing() {
+async fn unusable_directory_is_reported_and_does_not_block_the_log() {
     let parent = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(runtime::real::RealDisk::start().unwrap());
     let env = Env {
@@ -224,14 +227,14 @@ async fn a_folder_that_cannot_be_used_is_said_and_stops_nothing() {
     wal.group(GROUP).purge(id(19), None).await.unwrap();
     wal.close().await;
     let oldest = disk.list(&log).await.unwrap()[0].clone();
-    assert_ne!(oldest, "0000000001.wal", "it left the log all the same");
-    // Once it can be used it is, and says so.
+    assert_ne!(oldest, "0000000001.wal", "the segment should have left the log anyway");
+    // Once the directory is usable, the journal recovers and clears its fault.
     std::fs::remove_file(journal_dir(&log)).unwrap();
     journal.sweep().await.unwrap();
     assert_eq!(journal.status().fault, None);
     let (wal, _) = Wal::open(&env, &log, options).await.unwrap();
     store_many(&wal.group(GROUP), 21..41).await;
-    // Taken away while the log runs: made anew.
+    // A directory that is deleted while the log is running is recreated.
     std::fs::remove_dir_all(journal_dir(&log)).unwrap();
     wal.group(GROUP).purge(id(39), None).await.unwrap();
     wal.close().await;
@@ -242,12 +245,12 @@ async fn a_folder_that_cannot_be_used_is_said_and_stops_nothing() {
 }
 
 #[tokio::test]
-async fn the_ranges_of_every_group_are_known_without_reading_everything() {
+async fn group_ranges_match_a_full_read_of_the_journal() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = kept(&disk, &clock, ALL).await;
     let journal = wal.journal().unwrap();
     store_many(&wal.group(GROUP), 1..10).await;
-    // A group that begins later, behind a snapshot of its leader.
+    // A second group starts later, from a snapshot sent by its leader.
     let chain = Some(Chain([7; 16]));
     wal.group(OTHER).purge(id(500), chain).await.unwrap();
     store(&wal.group(OTHER), vec![entry(501, "late")])
@@ -271,7 +274,8 @@ async fn the_ranges_of_every_group_are_known_without_reading_everything() {
     let ranges = journal.status().ranges;
     assert_eq!(ranges, read_ranges(&whole));
     assert_eq!((ranges[0].first, ranges[1].first), (1, 501));
-    // The oldest goes: the beginning moves on, the other group has nothing left.
+    // After the oldest segments are deleted, the first group's range starts later and the second
+    // group has no entries.
     let bounds = JournalOptions {
         max_bytes: 4_096,
         ..ALL
@@ -285,7 +289,7 @@ async fn the_ranges_of_every_group_are_known_without_reading_everything() {
     assert!(ranges.len() == 1 && ranges[0].first > 10, "{ranges:?}");
 }
 
-/// Where `text` stands in the journal.
+/// Returns the journal file and offset at which `text` is stored.
 fn place(disk: &MemoryDisk, text: &str) -> (PathBuf, usize) {
     let found = files(disk).into_iter().find_map(|path| {
         let content = disk.content(&path)?;
@@ -294,10 +298,11 @@ fn place(disk: &MemoryDisk, text: &str) -> (PathBuf, usize) {
             .position(|window| window == text.as_bytes())?;
         Some((path, at))
     });
-    found.expect("it is in the journal")
+    found.expect("the text should be in the journal")
 }
 
-/// Two groups in turn over several segments, all of it in the journal.
+/// Writes interleaved entries of two groups across several segments and purges them, which moves
+/// the segments to the journal.
 async fn two_groups(disk: &MemoryDisk, clock: &ManualClock) {
     let wal = kept(disk, clock, ALL).await;
     for index in 1..41 {
@@ -317,7 +322,7 @@ async fn two_groups(disk: &MemoryDisk, clock: &ManualClock) {
 }
 
 #[tokio::test]
-async fn damaged_records_are_named_with_group_entry_and_place_and_the_rest_is_read() {
+async fn damaged_record_is_reported_with_its_location_and_reading_continues() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     two_groups(&disk, &clock).await;
     let (file, at) = place(&disk, "g2 e7 ");
@@ -338,7 +343,7 @@ async fn damaged_records_are_named_with_group_entry_and_place_and_the_rest_is_re
 }
 
 #[tokio::test]
-async fn an_altered_record_with_a_fitting_checksum_is_named_once() {
+async fn altered_record_with_valid_checksum_is_reported_once() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     two_groups(&disk, &clock).await;
     let (file, at) = place(&disk, "g1 e9 ");
@@ -362,7 +367,7 @@ async fn an_altered_record_with_a_fitting_checksum_is_named_once() {
 }
 
 #[tokio::test]
-async fn missing_segments_and_a_gap_to_the_log_are_named() {
+async fn missing_segments_and_gap_to_the_log_are_reported() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     two_groups(&disk, &clock).await;
     let all = files(&disk);
@@ -385,28 +390,29 @@ async fn missing_segments_and_a_gap_to_the_log_are_named() {
         content.groups.iter().map(|group| group.entries).sum()
     };
     assert_eq!(entries(&content) + lost, entries(&whole));
-    // The newest goes: the log does not begin where the journal ends.
+    // Removing the newest segment leaves a gap between the journal and the log.
     disk.remove(all.last().unwrap()).await.unwrap();
     let content = read(&disk).await;
     assert_eq!(content.problems.len(), 2);
     for (group, before) in content.groups.iter().zip(&whole.groups) {
-        let gap = group.gap.clone().expect("a gap");
+        let gap = group.gap.clone().expect("there should be a gap");
         assert_eq!(*gap.start(), group.indexes.end() + 1);
         assert_eq!(gap.end(), before.indexes.end());
     }
-    // A head that cannot be read, and a file that was cut to nothing.
+    // Damage a segment header so that the whole segment is unreadable.
     disk.damage(&all[0], 0, &[0xff]);
     let content = read(&disk).await;
     assert_eq!(content.problems[0].fault, JournalFault::Unreadable);
 }
 
 #[tokio::test]
-async fn a_move_that_a_crash_cut_in_two_leaves_the_segment_to_the_log() {
+async fn segment_from_an_interrupted_move_stays_in_the_log() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = kept(&disk, &clock, ALL).await;
     store_many(&wal.group(GROUP), 1..21).await;
     wal.close().await;
-    // In both folders under its number, and another file of the same number.
+    // Create one segment that is in both directories, and one unrelated file that only shares a
+    // segment's number.
     let double = journal_dir(dir()).join("2026-01-01-0000000001.wal");
     let other = journal_dir(dir()).join("2025-12-31-0000000002.wal");
     let content = disk.content(&segment(1)).unwrap();
@@ -424,7 +430,7 @@ async fn a_move_that_a_crash_cut_in_two_leaves_the_segment_to_the_log() {
 }
 
 #[tokio::test]
-async fn a_cut_behind_an_entry_that_never_was_hides_no_gap() {
+async fn truncation_at_an_unknown_entry_does_not_hide_a_gap() {
     let disk = MemoryDisk::default();
     let base = |index, chain| frame::Base {
         id: id(index),
@@ -459,7 +465,7 @@ async fn a_cut_behind_an_entry_that_never_was_hides_no_gap() {
     );
 }
 
-/// The entries that are found with the journal.
+/// Returns the indexes of all entries found by scanning the journal and the log together.
 async fn replayed(disk: &MemoryDisk) -> Vec<u64> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut scan = LogScan::with_journal(disk, dir()).await.unwrap();
@@ -477,7 +483,7 @@ async fn replayed(disk: &MemoryDisk) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn log_and_journal_are_read_as_one_up_to_the_last_segment_that_is_missing() {
+async fn scan_with_journal_starts_after_the_last_missing_segment() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let wal = kept(&disk, &clock, ALL).await;
     fill(&wal, 1, 40).await;

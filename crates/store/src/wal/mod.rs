@@ -1,7 +1,9 @@
-//! The write-ahead log of a node, one for all its Raft groups.
-//! Promise: an entry, vote, truncation or purge reported done survives a crash; one sync covers all
-//! that waits; damage of acknowledged data is named at opening and never served.
-//! Not here: when to purge or to snapshot (`raft`).
+//! A node's write-ahead log, shared by all of its Raft groups.
+//!
+//! An acknowledged append, vote, truncation or purge survives a crash. Pending operations of all
+//! groups are committed together with one sync (group commit). Damage to acknowledged data is
+//! reported when the log is opened and is never served. The `raft` crate decides when to snapshot
+//! and purge.
 
 mod core;
 mod frame;
@@ -41,11 +43,12 @@ pub use types::{
     WalOptions,
 };
 
-/// Operations of all groups that wait to be written: tens of groups with some tens of appends each.
-/// Full means that callers wait.
+/// Capacity of the writer task's queue: enough for tens of groups with tens of appends each.
+/// Callers wait when it is full.
 const WAITING_OPERATIONS_MAX: usize = 4_096;
 
-/// The log of a node. Cheap to clone. Its task ends when every clone and every group is dropped.
+/// A handle to a node's write-ahead log. Cheap to clone. The writer task ends when every clone and
+/// every `GroupLog` is dropped.
 #[derive(Clone)]
 pub struct Wal {
     core: Arc<Core>,
@@ -54,8 +57,8 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, made if missing, and starts its task on the lane `raft`. One process
-    /// at a time: the lock is the data directory's.
+    /// Opens the log in `dir`, creating the directory if needed, and starts its writer task on the
+    /// `raft` executor. The caller must hold the data directory lock.
     pub async fn open(
         env: &Env,
         dir: &Path,
@@ -103,14 +106,14 @@ impl Wal {
         };
         let panicked = core.clone();
         supervise(&env.raft, "wal", writer.run(), move || {
-            panicked.fail("its writer panicked")
+            panicked.fail("the writer task panicked")
         })
         .detach();
         let room = Arc::new(Semaphore::new(options.queue_bytes));
         Ok((Self { core, mail, room }, notices))
     }
 
-    /// The log of one group; empty if it was never written.
+    /// Returns the log of one group, which is empty if the group has never written to it.
     pub fn group(&self, group: GroupId) -> GroupLog {
         let group = self.core.group(group);
         GroupLog {
@@ -121,7 +124,7 @@ impl Wal {
         }
     }
 
-    /// Groups that have a vote or a log, in order.
+    /// Returns the groups that have a vote or log entries, sorted by ID.
     pub fn groups(&self) -> Vec<GroupId> {
         let groups = self.core.all_groups().into_iter();
         let known = groups.filter(|group| {
@@ -131,37 +134,40 @@ impl Wal {
         known.map(|group| group.id).collect()
     }
 
-    /// How the log is, now and after each change.
+    /// Returns a receiver for the log's current health and every later change.
     pub fn health(&self) -> watch::Receiver<Health> {
         self.core.health.subscribe()
     }
 
-    /// What the log counts of itself.
+    /// Returns the log's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.core.metrics
     }
 
-    /// Segments on disk, the prepared one left out.
+    /// Returns the number of segments on disk, excluding the preallocated next one.
     pub fn segments(&self) -> u64 {
         self.core.segments.lock().len() as u64
     }
 
-    /// Where segments go that no group needs any more, if they are kept.
+    /// Returns the audit journal, or `None` if unneeded segments are deleted instead.
     pub fn journal(&self) -> Option<&Journal> {
         self.core.journal.as_ref()
     }
 
-    /// Groups that need more than `segments_max` segments, the one that reaches back furthest first.
-    /// Snapshot and purge them, or the log grows.
+    /// Returns the groups that need more than `segments_max` segments, starting with the one that
+    /// needs the most. The log keeps growing until these groups are snapshotted and purged.
     pub fn laggards(&self, segments_max: u64) -> Vec<Laggard> {
         self.core.laggards(segments_max)
     }
 
-    /// Carries the ends of logs along that hold more than `segments_max` segments back and are not purged any more, as that
-    /// of a group which this node has left; none of more than `bytes_max`.
+    /// Rewrites the entries of every group that needs more than `segments_max` segments, so that
+    /// old segments can be removed.
+    ///
+    /// This is for logs that are no longer purged, such as that of a group this node has left.
+    /// Groups with more than `bytes_max` bytes of entries are skipped.
     ///
     /// # Errors
-    /// When the log cannot be read, or takes nothing.
+    /// Fails if the entries cannot be read or the log no longer accepts writes.
     pub async fn carry_laggards(
         &self,
         segments_max: u64,
@@ -173,11 +179,12 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes what waits, then ends the task. Later operations fail with [`WalError::Closed`].
+    /// Writes all pending operations and stops the writer task. Later operations fail with
+    /// [`WalError::Closed`].
     pub async fn close(&self) {
         let (reply, closed) = oneshot::channel();
         if self.mail.send(Mail::Close(reply)).await.is_ok() {
-            // An error means that the task has ended already.
+            // An error means that the task has already ended.
             let _ = closed.await;
         }
     }

@@ -1,6 +1,7 @@
-//! Random histories of several groups with crashes, against a model.
-//! Claim: after any crash the log opens, and each group is in a state that it went through, not older
-//! than the last one reported durable.
+//! Model-based tests that run random operations on several groups with crashes.
+//!
+//! After any crash the log must open, and each group must be in a state that it previously had, no
+//! older than the last state reported as durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,7 +77,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
-/// One group as it should be.
+/// The expected state of one group.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     entries: BTreeMap<u64, Record>,
@@ -94,7 +95,8 @@ impl Model {
     }
 }
 
-/// All states that a group went through since it was opened, and the newest known to be durable.
+/// Every state that a group has had since the log was opened, and the position of the newest one
+/// known to be durable.
 #[derive(Default)]
 struct History {
     states: Vec<Model>,
@@ -176,7 +178,7 @@ impl World {
             Step::Truncate { group, back } => self.truncate(group, back).await,
             Step::Purge { group, share } => self.purge(group, share).await,
             Step::SnapshotBeyond { group, ahead } => self.snapshot_beyond(group, ahead).await,
-            // Nothing changes for who reads it; it may fail after a power loss.
+            // Relocation is invisible to readers. It may fail after a power loss.
             Step::Carry { group } => {
                 drop(self.wal.group(GroupId(group)).carry(usize::MAX).await);
             }
@@ -216,7 +218,7 @@ impl World {
             .entries
             .extend(records.iter().map(|record| (record.index, record.clone())));
         let done = history.push(model);
-        // Fails only after a power loss; then nothing is claimed.
+        // The append fails only after a power loss, and then it is not expected to be durable.
         drop(self.wal.group(GroupId(group)).append(records, done).await);
     }
 
@@ -283,7 +285,8 @@ impl World {
         self.reopen().await;
     }
 
-    /// The power goes some operations of the disk later, in the middle of what follows.
+    /// Cuts the power after `after` more disk operations, while appends are in progress, and
+    /// reopens the log.
     async fn power_loss(&mut self, after: u64, unsynced: u8, seed: u64) {
         self.disk
             .faults(|faults| faults.power_lost_after = Some(after));
@@ -316,14 +319,15 @@ impl World {
             let durable = *history.durable.lock();
             assert!(
                 history.states[durable..].contains(&found),
-                "group {group}: found {found:?}\nnone of {:?}",
+                "group {group}: found {found:?}\nexpected one of {:?}",
                 &history.states[durable..]
             );
             self.groups[group as usize] = History::of(found);
         }
     }
 
-    /// What the journal keeps is whole, within its bounds, and the log goes on where it ends.
+    /// Asserts that the journal is intact and within its limits, and that the log continues where
+    /// the journal ends.
     async fn check_journal(&self) {
         let Some(bounds) = self.options.journal else {
             return;
@@ -339,7 +343,7 @@ impl World {
             let mut numbers: Vec<u32> = numbers(&self.disk);
             let count = numbers.len();
             numbers.dedup();
-            assert_eq!(numbers.len(), count, "a segment lies in both folders");
+            assert_eq!(numbers.len(), count, "a segment is in both the log and the journal");
             assert_eq!(numbers, (1..=count as u32).collect::<Vec<_>>());
         }
     }
@@ -354,14 +358,14 @@ impl World {
     }
 }
 
-/// A journal that keeps everything.
+/// Journal limits large enough to retain every segment.
 const UNBOUNDED: JournalOptions = JournalOptions {
     days: 30,
     max_bytes: u64::MAX,
     free_bytes_min: 0,
 };
 
-/// Numbers of the segments in both folders.
+/// Returns the sorted segment numbers in the log and journal directories.
 fn numbers(disk: &MemoryDisk) -> Vec<u32> {
     let paths = disk.paths().into_iter();
     let mut numbers: Vec<u32> = paths
@@ -380,7 +384,7 @@ async fn settle() {
     }
 }
 
-/// A group as the log gives it.
+/// Reads a group's actual state from the log.
 async fn found(log: &GroupLog) -> Model {
     let records = log.read(0..u64::MAX, usize::MAX).await.unwrap();
     assert!(
@@ -413,7 +417,7 @@ fn run(test: impl Future<Output = ()>) {
         .block_on(test);
 }
 
-/// Something that happens to a file of the journal.
+/// A kind of damage to apply to a journal file.
 #[derive(Clone, Debug)]
 enum Wound {
     Gone(prop::sample::Index),
@@ -463,7 +467,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_was_reported_durable_survives_any_crash(
+    fn acknowledged_writes_survive_any_crash(
         steps in steps(),
         cache_bytes in prop_oneof![Just(0_usize), Just(3_000), Just(1 << 20)],
         journal in prop_oneof![
@@ -484,7 +488,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_happens_to_the_journal_the_log_opens_as_it_was(
+    fn journal_damage_does_not_affect_log_recovery(
         steps in steps(),
         wounds in proptest::collection::vec(wounds(), 1..6),
     ) {
@@ -508,7 +512,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_refused_or_without_effect(
+    fn flipped_bit_is_detected_or_harmless(
         steps in steps(),
         at in any::<prop::sample::Index>(),
         bit in 0..8_u8,

@@ -1,6 +1,9 @@
-//! Room for the log: segments made ahead, and made longer for a batch that is longer than one.
-//! Promise: a full disk is waited for, once the journal has given way; any other error is the caller's.
-//! Not here: what a segment looks like (`segment`), when one is needed (`writer`).
+//! Preallocates log segments, and extends a segment for a batch that is larger than the segment
+//! size.
+//!
+//! On a full disk, the preallocator first deletes journal segments and then waits for space. Any
+//! other error is returned to the caller. The segment layout is in `segment`, and `writer` decides
+//! when a new segment is needed.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,10 +17,10 @@ use super::segment::{Segment, prepare};
 use super::types::Health;
 use crate::is_full;
 
-/// Pause between two tries to get room on a full disk. Goes on until there is some.
+/// Delay between attempts to allocate space on a full disk. Attempts continue until one succeeds.
 const SPACE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Prepares segments.
+/// Creates zero-filled segment files before the writer needs them.
 #[derive(Clone)]
 pub struct Preparer {
     pub disk: Arc<dyn Disk>,
@@ -36,7 +39,7 @@ impl Preparer {
         }
     }
 
-    /// Prepares segment `number` on `lane`.
+    /// Spawns a task on `executor` that preallocates segment `number`.
     pub fn start(&self, lane: &Lane, number: u32) -> Task<io::Result<Arc<Segment>>> {
         let preparer = self.clone();
         lane.spawn("wal-prepare", async move {
@@ -44,7 +47,8 @@ impl Preparer {
         })
     }
 
-    /// An error other than that of a full disk ends the log at the next roll.
+    /// Preallocates segment `number`, retrying while the disk is full. Any other error fails the
+    /// log when it next rolls to a new segment.
     async fn when_there_is_room(&self, number: u32) -> io::Result<Arc<Segment>> {
         let bytes = self.core.options.segment_bytes;
         loop {
@@ -58,7 +62,7 @@ impl Preparer {
         }
     }
 
-    /// Makes a segment in which nothing stands yet `bytes` long.
+    /// Extends an empty segment to `bytes` bytes, retrying while the disk is full.
     pub async fn lengthen(&self, segment: &Segment, bytes: u64) -> io::Result<()> {
         loop {
             match segment.lengthen(bytes).await {
@@ -74,10 +78,11 @@ impl Preparer {
         }
     }
 
-    /// After it `bytes` may be asked for again.
+    /// Handles a failed allocation of `bytes` bytes by freeing journal space or sleeping, after
+    /// which the caller retries.
     ///
     /// # Errors
-    /// With `error` itself, unless it says that the disk is full.
+    /// Returns `error` itself unless it is a disk-full error.
     async fn wait_for_room(&self, error: io::Error, bytes: u64) -> io::Result<()> {
         if !is_full(&error) {
             return Err(error);
@@ -91,7 +96,8 @@ impl Preparer {
         Ok(())
     }
 
-    /// Whether the journal let something go for so many bytes. It gets smaller each time, so this ends.
+    /// Deletes journal segments to free `bytes` bytes and returns true if any were deleted. The
+    /// journal shrinks each time, so retries without a delay terminate.
     async fn journal_gave_way(&self, bytes: u64) -> bool {
         match &self.core.journal {
             Some(journal) => journal.give_way(bytes).await.segments > 0,
@@ -99,7 +105,7 @@ impl Preparer {
         }
     }
 
-    /// Prepares segment `number` of `bytes`.
+    /// Makes one attempt to preallocate segment `number` with a size of `bytes` bytes.
     pub async fn once(&self, number: u32, bytes: u64) -> io::Result<Segment> {
         let salt = self.random.next_u64() as u32;
         prepare(&*self.disk, &self.dir, number, salt, bytes).await

@@ -1,7 +1,10 @@
-//! Opening a log: reads every segment, rebuilds the groups, tells a torn tail from a loss.
-//! Promise: a damaged batch is cut only if nothing shows that its sync had returned: no marker of it
-//! or of a later batch, no valid frame of a later batch. Else the log is refused and the place named.
-//! Not here: repair. A node that lost acknowledged data is replaced.
+//! Log recovery: replays every segment, rebuilds the state of each group, and distinguishes a torn
+//! tail from data loss.
+//!
+//! A damaged batch is truncated only if there is no evidence that its sync completed: no sync
+//! marker for it or a later batch, and no valid frame of a later batch. Otherwise recovery fails
+//! and reports the location. There is no repair: a node that has lost acknowledged data must be
+//! replaced.
 
 use std::io;
 use std::path::Path;
@@ -22,21 +25,22 @@ use super::types::{Notice, OpenError};
 use crate::GroupId;
 use crate::frame::{FileHead, made_bytes};
 
-/// The first segment of a log is small: it is the only one whose zeros are waited for.
+/// Size of the first segment of a new log. It is small because it is the only one that startup has
+/// to wait to zero-fill.
 const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
 
-/// Where a log goes on.
+/// The result of recovery: the position at which writing resumes.
 pub struct Recovered {
     pub active: Arc<Segment>,
     pub offset: u64,
-    /// The number of the next batch.
+    /// The sequence number of the next batch.
     pub batch: u64,
-    /// A prepared segment behind the active one.
+    /// The preallocated segment after the active one, if it exists.
     pub next: Option<Arc<Segment>>,
     pub notices: Vec<Notice>,
 }
 
-/// A segment while it is read.
+/// A segment with its content loaded into memory.
 pub(super) struct Loaded {
     pub(super) segment: Arc<Segment>,
     pub(super) content: Bytes,
@@ -52,11 +56,11 @@ impl Loaded {
     }
 }
 
-/// What a segment turned out to hold.
+/// Describes how a scanned segment ends.
 pub(super) enum Scanned {
-    /// Valid batches, then zeros from `end`.
+    /// All batches are valid, and only zeros follow offset `end`.
     Clean { end: usize },
-    /// The batch that begins at `batch_at` is damaged at `at`.
+    /// The batch that starts at offset `batch_at` is damaged at offset `at`.
     Damaged {
         batch_at: usize,
         at: usize,
@@ -64,7 +68,7 @@ pub(super) enum Scanned {
     },
 }
 
-/// Reads the log in `dir` into `core`. One segment at a time is in memory.
+/// Replays the log in `dir` into the shared state. Only one segment is in memory at a time.
 pub async fn recover(preparer: &Preparer, dir: &Path) -> Result<Recovered, OpenError> {
     let mut replay = Replay {
         core: preparer.core.clone(),
@@ -123,7 +127,7 @@ pub async fn recover(preparer: &Preparer, dir: &Path) -> Result<Recovered, OpenE
     })
 }
 
-/// Where the valid log ends.
+/// The position at which the valid part of the log ends.
 struct End {
     number: usize,
     offset: usize,
@@ -135,14 +139,14 @@ struct Replay {
     notices: Vec<Notice>,
 }
 
-/// Walks the batches of one segment after the other.
+/// Reads the batches of consecutive segments and checks that their sequence numbers are contiguous.
 #[derive(Default)]
 pub(super) struct Walk {
-    /// The number of the batch that must come next; unknown before the first.
+    /// The sequence number expected for the next batch, or `None` before the first batch.
     batch: Option<u64>,
 }
 
-/// Takes each frame of a whole batch, with its place in the segment.
+/// A callback that receives each frame of an intact batch, with its offset in the segment.
 pub(super) type Each<'e> = &'e mut (dyn FnMut(usize, Frame) -> Result<(), OpenError> + Send);
 
 impl Walk {
@@ -150,7 +154,7 @@ impl Walk {
         self.batch.unwrap_or(1)
     }
 
-    /// Gives the frames of every whole batch to `each`, and says how the segment ends.
+    /// Passes the frames of every intact batch to `each` and returns how the segment ends.
     pub(super) fn segment(
         &mut self,
         loaded: &Loaded,
@@ -177,7 +181,7 @@ impl Walk {
                     false => Scanned::Damaged {
                         batch_at: at,
                         at,
-                        what: "the head of a batch is unreadable".into(),
+                        what: "a batch header is unreadable".into(),
                     },
                 });
             };
@@ -187,7 +191,7 @@ impl Walk {
                     .into_iter()
                     .try_for_each(|(at, frame)| each(at, frame))?,
                 Err(damaged) => {
-                    let what = "a record does not fit its checksum".into();
+                    let what = "record checksum mismatch".into();
                     return Ok(Scanned::Damaged {
                         batch_at: at,
                         at: damaged,
@@ -208,7 +212,8 @@ impl Walk {
         }
     }
 
-    /// The frames of a batch with their offsets, or where it is damaged.
+    /// Returns the frames of a batch with their offsets, or the offset of the damage as the inner
+    /// error.
     fn read_batch(
         &self,
         loaded: &Loaded,
@@ -260,7 +265,7 @@ impl Replay {
                     .tail_chain()
                     .next(at.id.term, at.id.index, &payload);
                 if !follows || chain != at.chain {
-                    let what = "an entry does not fit the hash chain of its group".to_owned();
+                    let what = "an entry does not match its group's hash chain".to_owned();
                     return Err(damaged(
                         &loaded.segment,
                         offset,
@@ -289,14 +294,16 @@ impl Replay {
                 state.view.committed = Some(committed.clone());
                 state.written.set_committed(committed);
             }
-            // Seeds the group in the oldest segment; later segments repeat what is known.
+            // The first summary of a group initializes its state. Summaries in later segments only
+            // repeat known state.
             Body::State(restated) if !state.written.is_known() => state.restate(restated),
             Body::State(_) => {}
         }
         Ok(())
     }
 
-    /// Notes a torn tail, or refuses a loss.
+    /// Records a notice if the damaged batch is a torn tail, or returns an error if the batch had
+    /// been synced.
     async fn cut_or_refuse(
         &mut self,
         loaded: &Loaded,
@@ -335,14 +342,15 @@ impl Replay {
         for group in self.core.all_groups() {
             if let Some(index) = group.state.lock().written.missing() {
                 let what =
-                    "entries that were not purged are missing before this segment".to_owned();
+                    "unpurged entries before this segment are missing".to_owned();
                 return Err(damaged(oldest, 0, Some((group.id, index)), what));
             }
         }
         Ok(())
     }
 
-    /// Names group and index if the damaged bytes still tell them believably.
+    /// Builds the damage error, including the group and index if plausible values can be read from
+    /// the damaged bytes.
     fn damaged(&self, loaded: &Loaded, at: usize, what: String) -> OpenError {
         let guess = guess_entry(&loaded.content, at).filter(|(group, index)| {
             let groups = self.core.groups.lock();
@@ -355,9 +363,11 @@ impl Replay {
     }
 }
 
-/// Makes the end of the log as a running log leaves it, durably: zeros behind it, the marker of the
-/// last batch before it. What a killed process wrote without sync is synced before the marker says
-/// so: a power loss in between must leave a torn tail, not what looks like a loss.
+/// Durably restores a clean log tail: the last batch is followed by its sync marker and then only
+/// zeros.
+///
+/// Data that a killed process left unsynced is synced before the marker is written. That way a
+/// power loss in between leaves a torn tail instead of apparent data loss.
 async fn tidy(loaded: &Loaded, end: usize, next_batch: u64) -> io::Result<()> {
     let file = &loaded.segment.file;
     let behind = loaded.content.get(end..).unwrap_or_default();
@@ -377,7 +387,7 @@ async fn tidy(loaded: &Loaded, end: usize, next_batch: u64) -> io::Result<()> {
     file.sync().await
 }
 
-/// Whether anything from `from` on shows that `batch` had been synced.
+/// Returns true if any frame at or after offset `from` shows that `batch` was synced.
 pub(super) fn evidence(loaded: &Loaded, from: usize, batch: u64) -> bool {
     (from..loaded.content.len()).step_by(8).any(|at| {
         parse(loaded.segment.salt, &loaded.content, at).is_ok_and(|frame| match frame.body {
@@ -397,7 +407,8 @@ async fn open_all(
     for name in names.iter().filter(|name| segment::is_unfinished(name)) {
         disk.remove(&dir.join(name)).await?;
     }
-    // A killed process may have renamed a segment without syncing that: it must not be built on before.
+    // A killed process may have renamed a segment without syncing the directory. The rename must be
+    // durable before the segment is used.
     disk.sync_dir(dir).await?;
     let mut numbers: Vec<u32> = names
         .iter()
@@ -432,7 +443,7 @@ async fn open_all(
                 notices.push(Notice::EmptySegmentRemade { file: path });
             }
             None => {
-                let what = "the head of a segment is unreadable".to_owned();
+                let what = "the segment header is unreadable".to_owned();
                 return Err(OpenError::Damaged {
                     file: path,
                     offset: 0,
@@ -446,20 +457,20 @@ async fn open_all(
     Ok(segments)
 }
 
-/// Refuses a segment that is shorter than it was made: its new end looks like a torn tail, and what stood behind it may have been
-/// acknowledged.
+/// Rejects a segment that is shorter than its preallocated size. Its end would look like a torn
+/// tail, but the missing part may have held acknowledged data.
 pub(super) fn whole(segment: Segment) -> Result<Segment, OpenError> {
     if segment.bytes >= segment.made {
         return Ok(segment);
     }
     let what = format!(
-        "the segment was made with {} bytes and is cut short",
+        "the segment is shorter than its preallocated size of {} bytes",
         segment.made
     );
     Err(damaged(&segment, segment.bytes as usize, None, what))
 }
 
-/// `None` when the head of the segment is unreadable.
+/// Opens segment `number`. Returns `None` if its header is unreadable.
 pub(super) async fn open_one(
     disk: &dyn Disk,
     path: &Path,
@@ -486,7 +497,8 @@ pub(super) async fn open_one(
     }
 }
 
-/// Whether a segment was prepared and never used. Of one that is cut down to its head nobody knows.
+/// Returns true if a segment was preallocated but never used. Returns false if nothing follows the
+/// header, because its former content is unknown.
 async fn is_empty(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
     let file = disk
         .open(

@@ -1,7 +1,8 @@
-//! Reading a log as it stands, record by record, without opening it: for proofs.
-//! Promise: nothing on disk is changed; one segment at a time is in memory; what a crash left behind
-//! the last whole batch is passed by, and any other damage is an error that names the place.
-//! Not here: whether records fit their chain (the proof), opening a log to go on (`recover`).
+//! Read-only scan of a write-ahead log, record by record, for verification.
+//!
+//! Nothing on disk is modified, and only one segment is in memory at a time. A torn tail after the
+//! last intact batch is ignored, and any other damage is an error that includes its location. The
+//! caller verifies the hash chain. To open a log for writing, see `recover`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,67 +17,70 @@ use super::segment::{SEGMENT_HEAD_BYTES, number_of, path_of};
 use super::types::{Chain, EntryId, OpenError, Record};
 use crate::GroupId;
 
-/// Where a record stands.
+/// The location of a record in a log segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// The segment's file.
+    /// The path of the segment file.
     pub file: PathBuf,
-    /// Where it begins in it, in bytes.
+    /// The byte offset at which the record starts.
     pub offset: u64,
 }
 
-/// What stands in a log.
+/// A record found by a log scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
-    /// An entry, with the chain that was written beside it.
+    /// A log entry and the chain hash that was stored with it.
     Entry {
-        /// Its content.
+        /// The log entry.
         record: Record,
-        /// The chain up to it, as it stands there.
+        /// The stored chain hash at this entry. The scan does not verify it.
         chain: Chain,
     },
-    /// Everything after this entry was removed; everything for `None`.
+    /// A truncation, which removed all entries after `keep`.
     Truncated {
-        /// The last entry that was kept, with the chain there.
+        /// The index and chain hash of the last remaining entry, or `None` if all entries were
+        /// removed.
         keep: Option<(u64, Chain)>,
     },
-    /// Everything up to this entry was removed, because a snapshot holds it.
+    /// A purge, which removed all entries up to `upto` because a snapshot covers them.
     Purged {
         /// The last entry that was removed.
         upto: EntryId,
-        /// The chain there.
+        /// The chain hash at `upto`.
         chain: Chain,
     },
-    /// Entries up to this mark, opaque here, were known to be committed.
+    /// An opaque commit position. Entries up to it were known to be committed.
     Committed(Bytes),
-    /// What the log was when the segment began. Counts for a group of which nothing was read before.
+    /// The state of a group's log at the start of a segment. It matters only if no earlier record
+    /// of the group was scanned.
     Restated {
-        /// The last entry, or the last one that was removed, with the chain there.
+        /// The ID and chain hash of the last entry, or of the last purged entry if none follows it.
         last: Option<(EntryId, Chain)>,
-        /// The last entry that was removed.
+        /// The index of the last purged entry.
         purged: Option<u64>,
-        /// The mark of what was committed.
+        /// The opaque commit position.
         committed: Option<Bytes>,
     },
 }
 
-/// A log being read.
+/// A read-only, sequential scan of a write-ahead log.
 pub struct LogScan {
     disk: Arc<dyn Disk>,
-    /// Segments by their numbers, in order.
+    /// The segment numbers and paths, in log order.
     files: Vec<(u32, PathBuf)>,
     next: usize,
     walk: Walk,
 }
 
-/// Takes what is found, in order.
+/// A callback that receives each scanned record in order, with its group and a function that
+/// returns its location.
 pub type Visit<'v> = &'v mut (dyn FnMut(GroupId, Found, &dyn Fn() -> Place) + Send);
 
 impl LogScan {
-    /// Lists the segments in `dir`.
+    /// Starts a scan of the log segments in `dir`.
     ///
     /// # Errors
-    /// When the disk refuses or a segment is missing in between.
+    /// Fails if the directory cannot be listed or there is a gap in the segment numbers.
     pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, OpenError> {
         let names = disk.list(dir).await?;
         let numbers = names.iter().filter_map(|name| number_of(name));
@@ -84,11 +88,11 @@ impl LogScan {
         Self::of(disk, files.collect())
     }
 
-    /// The same with what has left the log in `dir` for the journal beside it, from the first segment from which none is
-    /// missing.
+    /// Starts a scan that also covers the audit journal of the log in `dir`, going back as far as
+    /// the segment numbers are contiguous.
     ///
     /// # Errors
-    /// As `open`.
+    /// Fails for the same reasons as `open`.
     pub async fn with_journal(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, OpenError> {
         let mut scan = Self::open(disk, dir).await?;
         let journal = journal_dir(dir);
@@ -113,7 +117,7 @@ impl LogScan {
                 offset: 0,
                 group: None,
                 index: None,
-                what: "the segment before it is missing".to_owned(),
+                what: "the preceding segment is missing".to_owned(),
             });
         }
         Ok(Self {
@@ -124,22 +128,23 @@ impl LogScan {
         })
     }
 
-    /// Segments that there are.
+    /// Returns the number of segments in the scan.
     pub fn segments(&self) -> usize {
         self.files.len()
     }
 
-    /// Gives everything in the next segment to `visit`; `false` at the end of the log.
+    /// Passes every record of the next segment to `visit`. Returns `false` at the end of the log.
     ///
     /// # Errors
-    /// When the segment cannot be read, or is damaged elsewhere than at the end of what was synced.
+    /// Fails if the segment cannot be read or has any damage other than a torn tail.
     pub async fn next_segment(&mut self, visit: Visit<'_>) -> Result<bool, OpenError> {
         let Some((number, file)) = self.files.get(self.next).cloned() else {
             return Ok(false);
         };
         self.next += 1;
         let Some(loaded) = self.load(number, &file).await? else {
-            // A prepared segment that was never begun has no head that can be read.
+            // The last segment may be preallocated and unused, in which case an unreadable header
+            // loses no data.
             return match self.next == self.files.len() && number > 1 {
                 true => Ok(false),
                 false => Err(unreadable(file)),
@@ -173,7 +178,7 @@ impl LogScan {
         }
     }
 
-    /// Passes a torn tail by, and refuses a loss.
+    /// Returns `Ok` if the damaged batch is a torn tail, or an error if the batch had been synced.
     async fn refuse_loss(
         &self,
         loaded: &Loaded,
@@ -201,7 +206,7 @@ fn unreadable(file: PathBuf) -> OpenError {
         offset: 0,
         group: None,
         index: None,
-        what: "the head of a segment is unreadable".to_owned(),
+        what: "the segment header is unreadable".to_owned(),
     }
 }
 

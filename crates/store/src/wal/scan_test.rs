@@ -1,4 +1,4 @@
-//! Claims about reading a log as it stands.
+//! Tests of the read-only log scan.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use runtime::memory::{MemoryDisk, Unsynced};
 use super::wal_test::*;
 use super::*;
 
-/// The entries that are found, with whether a cut or purge was; and whether the reading ended well.
+/// Scans the log and returns the entry indexes and the number of truncations and purges.
 async fn scanned(disk: &MemoryDisk) -> Result<(Vec<u64>, usize), OpenError> {
     let dir = segment(1).parent().unwrap().to_owned();
     let disk: Arc<dyn runtime::Disk> = Arc::new(disk.crash(&Unsynced::Kept));
@@ -25,7 +25,7 @@ async fn scanned(disk: &MemoryDisk) -> Result<(Vec<u64>, usize), OpenError> {
 }
 
 #[tokio::test]
-async fn everything_that_was_written_is_found_in_order_and_nothing_is_changed() {
+async fn scan_returns_all_records_in_order_without_modifying_the_log() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "a"), entry(2, "b")])
@@ -41,7 +41,7 @@ async fn everything_that_was_written_is_found_in_order_and_nothing_is_changed() 
 }
 
 #[tokio::test]
-async fn damage_of_what_was_synced_is_an_error_with_its_place() {
+async fn scan_fails_on_damage_to_synced_data() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "first")]).await.unwrap();

@@ -1,6 +1,7 @@
-//! Segment files: names, head, zero-filling ahead.
-//! Promise: a segment under its final name is complete and durable, so writes into it allocate nothing.
-//! Not here: what is written into it (`writer`).
+//! Log segment files: naming, headers and preallocation.
+//!
+//! Invariant: a segment has its final name only once it is fully zero-filled and durable, so writes
+//! to it never allocate disk space. `writer` produces the content.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,59 +13,60 @@ use runtime::{Create, Disk, DiskFile, DiskLane, Open};
 use super::frame::LOG;
 use crate::frame::{FILE_HEAD_BYTES, FileHead};
 
-/// Bytes before the first frame.
+/// Size of the file header that precedes the first frame, in bytes.
 pub const SEGMENT_HEAD_BYTES: usize = FILE_HEAD_BYTES;
-/// Zeros written at once; also the most that other bulk work waits for.
+/// Number of zero bytes per write. It also bounds how long other bulk I/O has to wait.
 const FILL_BYTES: usize = 1 << 20;
-/// Zeros after which the file is synced, so that one large sync does not hold up the log's.
+/// Number of zero bytes written between syncs, so that one large sync does not delay the log's
+/// commits.
 const FILL_SYNC_BYTES: u64 = 8 << 20;
 
-/// An open segment.
+/// An open log segment file.
 pub struct Segment {
-    /// Counts up without a gap.
+    /// The segment number. Numbers are consecutive.
     pub number: u32,
-    /// Seeds the checksums of this segment.
+    /// The seed for the checksums of this segment's frames.
     pub salt: u32,
     pub path: PathBuf,
-    /// The file's length.
+    /// The length of the file in bytes when it was opened.
     pub bytes: u64,
-    /// The length with which it was made, as its head has it.
+    /// The preallocated size recorded in the file header, in bytes.
     pub made: u64,
-    /// For commits.
+    /// The file handle used for commits.
     pub file: Arc<dyn DiskFile>,
-    /// For reads, off the commit path.
+    /// The file handle used for reads, which stays off the commit path.
     pub reader: Arc<dyn DiskFile>,
 }
 
 impl Segment {
-    /// Makes the file of a segment in which nothing stands yet `bytes` long. `Segment::bytes` stays as it was: what does not
-    /// fit into that goes to the next segment.
+    /// Extends the file of an empty segment to `bytes` bytes. `LogSegment::bytes` is not updated,
+    /// so later batches that exceed it are written to the next segment.
     pub async fn lengthen(&self, bytes: u64) -> io::Result<()> {
         let filled = put_zeros(&*self.reader, self.bytes, bytes).await;
         if filled.is_err() {
-            // Gives the space back. A failure leaves zeros behind the segment, which mean nothing.
+            // Free the space. If this fails, the extra zeros at the end of the file are harmless.
             drop(self.reader.truncate(self.bytes).await);
         }
         filled
     }
 }
 
-/// Where a segment lives.
+/// Returns the path of segment `number` in `dir`.
 pub fn path_of(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:010}.wal"))
 }
 
-/// The number in a segment's file name.
+/// Parses the segment number from a file name.
 pub fn number_of(name: &str) -> Option<u32> {
     name.strip_suffix(".wal")?.parse().ok()
 }
 
-/// Whether a file is a segment that was not completed.
+/// Returns true if `name` is the temporary file of an incomplete preallocation.
 pub fn is_unfinished(name: &str) -> bool {
     name.ends_with(".wal.new")
 }
 
-/// Makes a zero-filled segment of `bytes` and opens it.
+/// Creates a zero-filled segment of `bytes` bytes and opens it.
 pub async fn prepare(
     disk: &dyn Disk,
     dir: &Path,
@@ -76,7 +78,7 @@ pub async fn prepare(
     let unfinished = path.with_extension("wal.new");
     let filled = fill(disk, &unfinished, number, salt, bytes).await;
     if filled.is_err() {
-        // Gives the space back. A failure leaves a file that the next opening removes.
+        // Free the space. If this fails, the file is removed at the next startup.
         drop(disk.remove(&unfinished).await);
     }
     filled?;
@@ -101,7 +103,7 @@ async fn fill(disk: &dyn Disk, path: &Path, number: u32, salt: u32, bytes: u64) 
     put_zeros(&*file, SEGMENT_HEAD_BYTES as u64, bytes).await
 }
 
-/// Writes zeros from `at` to `end`, durably.
+/// Durably writes zeros from offset `at` to `end`.
 async fn put_zeros(file: &dyn DiskFile, mut at: u64, end: u64) -> io::Result<()> {
     let zeros = Bytes::from(vec![0; FILL_BYTES]);
     while at < end {
@@ -116,8 +118,8 @@ async fn put_zeros(file: &dyn DiskFile, mut at: u64, end: u64) -> io::Result<()>
     file.sync().await
 }
 
-/// Opens the handles of a segment whose head is known, with number, salt and the length with which it was made. Nothing is read
-/// for that: a disk that fails to read takes the next segment all the same.
+/// Opens the file handles of a segment, given its number, salt and preallocated size. The file is
+/// not read, so the log can roll to a new segment even when disk reads fail.
 pub async fn open(
     disk: &dyn Disk,
     path: PathBuf,
@@ -154,7 +156,7 @@ pub async fn open(
     })
 }
 
-/// Reads the head of segment `number`.
+/// Parses and validates the header of segment `number`.
 pub fn read_head(content: &Bytes, number: u32) -> FileHead {
     LOG.read_file_head(content, u64::from(number))
 }

@@ -1,7 +1,9 @@
-//! What is known in memory about one group's log, in two views.
-//! Promise: `View` is what callers have asked for, `Written` what stands in segments, in their order;
-//! an entry that is not durable is always in the cache.
-//! Not here: bytes (`frame`), files (`writer`, `recover`).
+//! The in-memory state of one group's log.
+//!
+//! `LogView` reflects every operation that callers have submitted, and `WrittenLog` reflects the
+//! operations that have been written to segments, in the same order. Invariant: an entry that is
+//! not yet durable is always in the cache. Encoding is in `frame`, and file I/O is in `writer` and
+//! `recover`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,36 +13,38 @@ use bytes::Bytes;
 use super::frame::{Base, Restated};
 use super::types::{Chain, EntryId, Record};
 
-/// One group.
+/// The in-memory log state of one group.
 #[derive(Default)]
 pub struct State {
     pub view: View,
     pub written: Written,
     pub cache: Cache,
-    /// Counts removals from the end, so that a reader sees that one has come between.
+    /// The number of truncations so far, which lets a reader detect one that happens during its
+    /// read.
     pub truncations: u64,
-    /// The operation handed to the log last.
+    /// The sequence number of the most recently submitted operation.
     pub ticket: u64,
 }
 
-/// As callers see it.
+/// The log as callers see it, including operations that are not durable yet.
 #[derive(Default)]
 pub struct View {
     pub last: Option<EntryId>,
     pub purged: Option<EntryId>,
     pub vote: Option<Bytes>,
     pub committed: Option<Bytes>,
-    /// The first held entry of each run with one term and leader.
+    /// The first retained entry of each run of entries with the same term and leader.
     runs: VecDeque<EntryId>,
 }
 
 impl View {
-    /// The index that an append must have; any when the group has never held an entry.
+    /// Returns the index that the next appended entry must have, or `None` if the log has no last
+    /// entry and any index is allowed.
     pub fn next_index(&self) -> Option<u64> {
         self.last.map(|last| last.index + 1)
     }
 
-    /// Indexes held.
+    /// Returns the range of indexes that are currently in the log.
     pub fn held(&self) -> Range<u64> {
         match (self.runs.front(), self.last) {
             (Some(first), Some(last)) => first.index..last.index + 1,
@@ -101,27 +105,28 @@ impl View {
     }
 }
 
-/// Where a record stands.
+/// The location of an entry in a segment, and its chain hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub segment: u32,
     pub offset: u32,
-    /// Its frame without padding.
+    /// The size of the entry's frame without padding, in bytes.
     pub bytes: u32,
     pub chain: Chain,
 }
 
-/// As the segments have it.
+/// The log as written to segments, including the location of every entry.
 #[derive(Default)]
 pub struct Written {
-    /// The index of the first place.
+    /// The log index of the first element of `locations`.
     first: u64,
     places: VecDeque<Place>,
     purged: Option<Base>,
     last: Option<Base>,
     vote: Option<Bytes>,
     committed: Option<Bytes>,
-    /// While replaying: entries that stood in removed segments and must turn out purged.
+    /// During replay, the entries that were in removed segments. A later purge or truncation must
+    /// account for them.
     hole: Range<u64>,
 }
 
@@ -163,12 +168,13 @@ impl Written {
         self.purged = Some(upto);
     }
 
-    /// Bytes of the frames of all entries that are held.
+    /// Returns the total frame size of all retained entries, in bytes.
     pub fn bytes(&self) -> u64 {
         self.places.iter().map(|place| u64::from(place.bytes)).sum()
     }
 
-    /// If these records are all that is held: what stands before them, and the chain at each.
+    /// If `records` are exactly the retained entries, returns the purged entry that precedes them
+    /// and the chain hash of each.
     pub fn whole(&self, records: &[Record]) -> Option<(Option<Base>, Vec<Chain>)> {
         let (first, last) = (records.first()?, records.last()?);
         let is_whole = self.first == first.index
@@ -180,7 +186,8 @@ impl Written {
         })
     }
 
-    /// The entries from `first` on stand elsewhere too; those that are still held are read there from now on.
+    /// Updates the locations of the entries from index `first` onward after they were rewritten.
+    /// Entries that have since been removed or replaced are skipped.
     pub fn moved(&mut self, first: u64, places: &[Place]) {
         for (index, place) in (first..).zip(places) {
             let at = index.checked_sub(self.first).map(|at| at as usize);
@@ -212,7 +219,8 @@ impl Written {
             .or_else(|| self.place(index).map(|place| place.chain))
     }
 
-    /// The oldest segment with an entry that is held, and the last such entry in it.
+    /// Returns the oldest segment that contains a retained entry, and the index of the last such
+    /// entry in it.
     pub fn oldest_segment(&self) -> Option<(u32, u64)> {
         let oldest = self.places.front()?.segment;
         let entries = self.places.partition_point(|place| place.segment <= oldest) as u64;
@@ -229,19 +237,20 @@ impl Written {
         }
     }
 
-    /// Whether anything was ever written for the group.
+    /// Returns true if anything was ever written for the group.
     pub fn is_known(&self) -> bool {
         self.last.is_some() || self.vote.is_some() || self.committed.is_some()
     }
 
-    /// Entries that no segment has although they were not purged.
+    /// Returns the index of the first entry that was not purged but is in no segment, if there is
+    /// one.
     pub fn missing(&self) -> Option<u64> {
         (!self.hole.is_empty()).then_some(self.hole.start)
     }
 }
 
 impl State {
-    /// Takes over what the head of the oldest segment says.
+    /// Initializes the state from the group summary at the start of the oldest segment.
     pub fn restate(&mut self, state: Restated) {
         if let Some(last) = state.last {
             self.view.truncate(Some(last.id));
@@ -258,7 +267,7 @@ impl State {
     }
 }
 
-/// Recent entries: always the end of the log.
+/// A cache of the most recent entries. It always holds a contiguous suffix of the log.
 #[derive(Default)]
 pub struct Cache {
     entries: VecDeque<(Record, u64)>,
@@ -267,12 +276,13 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// The index of its first entry.
+    /// Returns the index of the first cached entry.
     pub fn first(&self) -> Option<u64> {
         self.entries.front().map(|(record, _)| record.index)
     }
 
-    /// Entries from `index`, which must not lie before the first.
+    /// Iterates over the cached entries starting at `index`, which must not precede the first
+    /// cached entry.
     pub fn from(&self, index: u64) -> impl Iterator<Item = &Record> {
         let skipped = self.first().map_or(0, |first| index.saturating_sub(first));
         self.entries
@@ -281,7 +291,8 @@ impl Cache {
             .map(|(record, _)| record)
     }
 
-    /// Whether the entry at `index`, which the log holds, is durable: only such entries leave the cache.
+    /// Returns true if the entry at `index`, which must be in the log, is durable. An uncached
+    /// entry is durable, because only durable entries are evicted.
     pub fn is_durable(&self, index: u64) -> bool {
         let place = self.first().and_then(|first| index.checked_sub(first));
         let cached = place.and_then(|place| self.entries.get(place as usize));
@@ -311,7 +322,8 @@ impl Cache {
         }
     }
 
-    /// Operations up to `ticket` are durable: what exceeds `bytes_max` may go.
+    /// Marks all operations up to `sequence` as durable and evicts durable entries until the cache
+    /// fits in `bytes_max` bytes.
     pub fn settle(&mut self, ticket: u64, bytes_max: usize) {
         self.synced = self.synced.max(ticket);
         let synced = self.synced;

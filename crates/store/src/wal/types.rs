@@ -1,6 +1,6 @@
-//! Public values of the log: records, positions, chains, options, errors.
-//! Promise: each error says what happened and, where a person must act, what to do next.
-//! Not here: bytes on disk (`frame`).
+//! Public types of the write-ahead log: records, entry IDs, chain hashes, options and errors.
+//!
+//! Errors that need operator action explain what to do next. The on-disk encoding is in `frame`.
 
 use std::fmt;
 use std::io;
@@ -12,14 +12,14 @@ use bytes::Bytes;
 use super::journal::JournalOptions;
 use crate::GroupId;
 
-/// Where an entry stands in the log of one group.
+/// Identifies an entry in one group's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
-    /// The term of the leader that proposed it.
+    /// The term of the leader that proposed the entry.
     pub term: u64,
-    /// That leader's node id.
+    /// The node ID of the leader that proposed the entry.
     pub leader_node: u64,
-    /// Its place in the log; the first is 0 or 1 as the consensus chooses.
+    /// The log index. The first index is 0 or 1, as chosen by the consensus layer.
     pub index: u64,
 }
 
@@ -29,24 +29,24 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// One entry of one group.
+/// An entry in one group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The term of the leader that proposed it.
+    /// The term of the leader that proposed the entry.
     pub term: u64,
-    /// That leader's node id.
+    /// The node ID of the leader that proposed the entry.
     pub leader_node: u64,
-    /// Its place in the log.
+    /// The log index of the entry.
     pub index: u64,
-    /// Opaque to the store; at most [`PAYLOAD_BYTES_MAX`].
+    /// The opaque content of the entry, at most [`PAYLOAD_BYTES_MAX`] bytes.
     pub payload: Bytes,
 }
 
-/// 1 MiB of content and its envelope.
+/// Maximum size of an entry's payload: 1 MiB of content, plus the same again for its envelope.
 pub const PAYLOAD_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 impl Record {
-    /// Its place.
+    /// Returns the ID of this entry.
     pub fn id(&self) -> EntryId {
         EntryId {
             term: self.term,
@@ -56,13 +56,14 @@ impl Record {
     }
 }
 
-/// The hash over all entries of a group up to one index: `c = H(previous c, term, index, payload)`,
-/// blake3 cut to 16 bytes. Replicas with equal logs have equal chains.
+/// A hash chain over all entries of a group up to one index: `c = H(previous c, term, index,
+/// payload)`, where `H` is BLAKE3 truncated to 16 bytes. Replicas with identical logs have
+/// identical chain hashes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Chain(pub [u8; 16]);
 
 impl Chain {
-    /// The chain after one more entry.
+    /// Returns the chain hash after appending one more entry.
     #[must_use]
     pub fn next(&self, term: u64, index: u64, payload: &[u8]) -> Self {
         let mut head = [0_u8; 32];
@@ -92,17 +93,20 @@ impl fmt::Display for Chain {
     }
 }
 
-/// Sizes of a log. The defaults are those of production.
+/// Size limits of the write-ahead log. The defaults are the production values.
 #[derive(Clone, Copy, Debug)]
 pub struct WalOptions {
-    /// Bytes of one segment file, zero-filled ahead. Default 64 MiB; tests and memory disks use less.
+    /// Preallocated size of a segment file, in bytes. Defaults to 64 MiB; tests and in-memory disks
+    /// use less.
     pub segment_bytes: u64,
-    /// Bytes of recent payloads kept in memory per group, beside those not durable yet. Default 8 MiB.
+    /// Maximum size of each group's cache of recent payloads, in bytes. Entries that are not yet
+    /// durable stay cached even beyond this limit. Defaults to 8 MiB.
     pub cache_bytes: usize,
-    /// Bytes of payloads of all groups that wait to be written. Full means that `append` waits.
-    /// Default 32 MiB.
+    /// Maximum total size of the payloads waiting to be written, across all groups, in bytes.
+    /// `append` applies backpressure at this limit. Defaults to 32 MiB.
     pub queue_bytes: usize,
-    /// How segments are kept that no group needs any more. Default `None`: they are removed.
+    /// Retention limits for segments that no group needs anymore. Defaults to `None`, which deletes
+    /// them.
     pub journal: Option<JournalOptions>,
 }
 
@@ -118,7 +122,8 @@ impl Default for WalOptions {
 }
 
 impl WalOptions {
-    /// Sizes for a memory disk: tests and `dev` without a data directory.
+    /// Returns small limits for an in-memory disk, as used by tests and by `dev` without a data
+    /// directory.
     pub fn small() -> Self {
         Self {
             segment_bytes: 1 << 20,
@@ -129,21 +134,22 @@ impl WalOptions {
     }
 }
 
-/// Something found at opening that was put right. To be printed by the node.
+/// A problem that was repaired while opening the log. The node logs these for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// The last batch was not written completely before a crash. It was never acknowledged.
+    /// The last batch was truncated because a crash left it incomplete. It had never been
+    /// acknowledged.
     TornTailCut {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// Where the cut lies, in bytes.
+        /// The byte offset at which the log was truncated.
         offset: u64,
-        /// The number of the batch.
+        /// The sequence number of the truncated batch.
         batch: u64,
     },
-    /// A prepared, still empty segment was unreadable and has been made anew.
+    /// A preallocated, unused segment was unreadable and has been recreated.
     EmptySegmentRemade {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
     },
 }
@@ -157,14 +163,14 @@ impl fmt::Display for Notice {
                 batch,
             } => write!(
                 f,
-                "the last write before a crash was incomplete: batch {batch} at byte {offset} of {} was cut off; \
-                 nothing in it had been acknowledged",
+                "the last write before a crash was incomplete: batch {batch} at byte {offset} of \
+                 {} was cut off; no acknowledged data was lost",
                 file.display()
             ),
             Self::EmptySegmentRemade { file } => {
                 write!(
                     f,
-                    "the empty segment {} was unreadable and was made anew",
+                    "the empty segment {} was unreadable and has been recreated",
                     file.display()
                 )
             }
@@ -172,59 +178,60 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Why a log could not be opened.
+/// An error from opening the write-ahead log.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The disk failed.
-    #[error("the log cannot be opened: {0}")]
+    /// A disk operation failed.
+    #[error("failed to open the write-ahead log: {0}")]
     Io(#[from] io::Error),
-    /// Acknowledged data is lost. The node must neither vote nor answer appends.
+    /// Acknowledged data has been lost. The node must not vote or acknowledge appends.
     #[error(
-        "acknowledged data of the log is damaged: {what}, file {}, byte {offset}{}. This node must not vote again \
-         with this data. {}. {}",
+        "acknowledged data in the write-ahead log is damaged: {what}, file {}, byte {offset}{}. \
+         This node must not vote again with this data. {}. {}",
         file.display(),
         place(*.group, *.index),
         Self::INSTEAD,
         Self::BY_ITSELF
     )]
     Damaged {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// Where the damage lies, in bytes.
+        /// The byte offset of the damage.
         offset: u64,
-        /// The group concerned, where that can still be read.
+        /// The affected group, if it can be determined.
         group: Option<GroupId>,
-        /// The entry concerned, where that can still be read.
+        /// The index of the affected entry, if it can be determined.
         index: Option<u64>,
-        /// What does not fit.
+        /// A description of the damage.
         what: String,
     },
-    /// Written by a later version.
+    /// A segment was written in a newer format version.
     #[error(
-        "{} is written in version {found} of the log's format, and this program knows version {known}: \
-         start the version of antiphon that wrote it, or a later one",
+        "{} uses log format version {found}, but this binary supports only up to version \
+         {known}: run the version of antiphon that wrote it, or a later one",
         file.display()
     )]
     NewerFormat {
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// The version found.
+        /// The format version of the file.
         found: u8,
-        /// The newest version known.
+        /// The newest format version that this binary supports.
         known: u8,
     },
 }
 
 impl OpenError {
-    /// What can be done about a node whose data is not good for a vote any more.
-    pub const INSTEAD: &str = "Keep its data directory aside and start nothing on it; the cluster goes on with its \
-         other voters. To put a new node in its place, have one join under another name with an empty directory: \
-         `antiphon join HOST:PORT --config NEWFILE --site SITE --node NEWNAME --data NEWDIR`, HOST:PORT being the \
-         peer address of a healthy node. Then `antiphon node replace NAME --with NEWNAME` gives the votes of this \
-         one to the new id";
-    /// What does that for a node whose data is damaged.
-    pub const BY_ITSELF: &str = "Or start this one once with `antiphon serve --set node.replace_damaged=true`: it does \
-         all that by itself, and keeps this data aside";
+    /// Operator instructions for manually replacing a node whose data is no longer safe to vote
+    /// with.
+    pub const INSTEAD: &str = "Keep the data directory, but do not start a node on it; the cluster continues with its \
+     other voters. To replace the node, join a new one with a different name and an empty \
+     directory: `antiphon join HOST:PORT --config NEWFILE --site SITE --node NEWNAME --data \
+     NEWDIR`, where HOST:PORT is the peer address of a healthy node. Then run `antiphon node \
+     replace NAME --with NEWNAME` to transfer this node's voter roles to the new node ID";
+    /// Operator instructions for making a node with damaged data replace itself automatically.
+    pub const BY_ITSELF: &str = "Alternatively, start this node once with `antiphon serve --set node.replace_damaged=true`, \
+     which performs these steps automatically and moves the damaged data aside";
 }
 
 fn place(group: Option<GroupId>, index: Option<u64>) -> String {
@@ -235,93 +242,99 @@ fn place(group: Option<GroupId>, index: Option<u64>) -> String {
     group + &index
 }
 
-/// Why an operation of the log failed.
+/// An error from a write-ahead log operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WalError {
-    /// A write or sync has failed. That is for ever: nothing is acknowledged any more.
-    #[error("the log has failed and acknowledges nothing any more: {reason}")]
+    /// A write or sync failed. The failure is permanent, and the log acknowledges no further
+    /// writes.
+    #[error("the write-ahead log has failed and no longer accepts writes: {reason}")]
     Failed {
-        /// What failed first.
+        /// The first error that occurred.
         reason: Arc<str>,
     },
     /// The log was closed.
-    #[error("the log is closed")]
+    #[error("the write-ahead log is closed")]
     Closed,
-    /// A record read back does not fit its checksum. It is not served.
-    #[error("a record of the log is damaged: {group}, index {index}, file {}, byte {offset}", file.display())]
+    /// A record failed verification when it was read, so it is not served.
+    #[error("a record in the write-ahead log is damaged: {group}, index {index}, file {}, byte {offset}", file.display())]
     Damaged {
-        /// The group.
+        /// The ID of the Raft group.
         group: GroupId,
-        /// The entry.
+        /// The index of the damaged entry.
         index: u64,
-        /// The segment.
+        /// The path of the segment file.
         file: PathBuf,
-        /// Where the record begins, in bytes.
+        /// The byte offset at which the record starts.
         offset: u64,
     },
-    /// The disk failed to read. The log goes on.
-    #[error("an entry of the log cannot be read: {reason}")]
+    /// A disk read failed. The log remains usable.
+    #[error("failed to read a log entry: {reason}")]
     Read {
-        /// The disk's words.
+        /// The I/O error message.
         reason: Arc<str>,
     },
-    /// An append that does not follow the last entry, or is larger than allowed: a defect of the caller.
+    /// An appended entry does not follow the last entry or exceeds the size limit. This is a bug in
+    /// the caller.
     #[error("{group} cannot append index {index}: {what}")]
     Misplaced {
-        /// The group.
+        /// The ID of the Raft group.
         group: GroupId,
-        /// The first entry concerned.
+        /// The index of the first invalid entry.
         index: u64,
-        /// What is wrong with it.
+        /// The reason why the entry is invalid.
         what: &'static str,
     },
 }
 
-/// How the log is.
+/// The health of the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It takes appends.
+    /// The log accepts appends.
     Good,
-    /// The next segment cannot be prepared; appends go on until the present one is full and then
-    /// wait: whoever asks for more is to be refused then. Ends by itself when there is room again.
+    /// The disk is too full to preallocate the next segment.
+    ///
+    /// Appends continue until the active segment is full and then block, at which point callers
+    /// should reject new requests. The log recovers automatically once space is available.
     NoSpace {
-        /// The disk's words.
+        /// The I/O error message.
         reason: Arc<str>,
     },
-    /// It acknowledges nothing any more.
+    /// The log has failed permanently and acknowledges no further writes.
     Failed {
-        /// What failed first.
+        /// The first error that occurred.
         reason: Arc<str>,
     },
 }
 
-/// A group that keeps old segments alive.
+/// A group whose unpurged entries prevent old segments from being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Laggard {
-    /// The group.
+    /// The ID of the Raft group.
     pub group: GroupId,
-    /// Segments from the oldest that it needs to the present one.
+    /// The number of segments from the oldest one that the group needs to the active one,
+    /// inclusive.
     pub segments: u64,
-    /// Its last entry in the oldest of those segments: purging up to here lets that segment go.
+    /// The index of the group's last entry in its oldest segment. Purging up to this index releases
+    /// that segment.
     pub purge_to: u64,
 }
 
-/// What a log keeps of an entry.
+/// Describes whether and where the log stores an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kept {
-    /// Nothing: it is not there, or not written yet.
+    /// The entry does not exist or has not been written yet.
     Missing,
-    /// It was purged, so a snapshot has it.
+    /// The entry was purged, so a snapshot covers it.
     Purged,
-    /// Its record, written or about to be.
+    /// The entry has a location in a segment. It may not be durable yet.
     At {
-        /// The segment's file.
+        /// The path of the segment file.
         file: std::path::PathBuf,
-        /// Where it begins.
+        /// The byte offset at which the record starts.
         offset: u64,
-        /// Its bytes.
+        /// The size of the record, in bytes.
         bytes: u64,
-        /// The chain up to it, which stands in it.
+        /// The chain hash at this entry, which is stored in the record.
         chain: Chain,
     },
 }

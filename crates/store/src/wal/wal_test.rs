@@ -1,4 +1,4 @@
-//! Claims about the log, one event each.
+//! Tests of the write-ahead log.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,14 +13,14 @@ use runtime::memory::{self, MemoryDisk, SyncFault, Unsynced};
 use super::*;
 
 pub(super) const GROUP: GroupId = GroupId(1);
-/// Small, so that a few entries roll.
+/// Options with segments so small that a few entries cause a roll to the next segment.
 pub(super) const OPTIONS: WalOptions = WalOptions {
     segment_bytes: 4_096,
     cache_bytes: 1 << 20,
     queue_bytes: 1 << 20,
     journal: None,
 };
-/// Entries leave the cache as soon as they are durable.
+/// Options that evict entries from the cache as soon as they are durable.
 pub(super) const NO_CACHE: WalOptions = WalOptions {
     cache_bytes: 0,
     ..OPTIONS
@@ -64,7 +64,7 @@ pub(super) fn id(index: u64) -> EntryId {
     entry(index, "").id()
 }
 
-/// Appends and waits until durable.
+/// Appends `records` and waits until they are durable.
 pub(super) async fn store(log: &GroupLog, records: Vec<Record>) -> Result<(), WalError> {
     let (reply, answer) = oneshot::channel();
     log.append(records, |outcome| drop(reply.send(outcome)))
@@ -121,14 +121,15 @@ async fn entries_can_be_read_before_they_are_durable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_that_still_waits_to_be_written_is_never_out_of_reach() {
+async fn queued_entry_is_always_readable_from_the_cache() {
     let disk = MemoryDisk::default();
     let (wal, _) = try_open(&disk, NO_CACHE).await.unwrap();
     let log = wal.group(GROUP);
     settle().await;
     disk.faults(|faults| faults.sync_delay = Duration::from_millis(10));
     let (reader, (reply, answer)) = (log.clone(), oneshot::channel());
-    // Reads on the log's own task, after the first batch and before the second is written.
+    // This callback runs on the writer task, after the first batch is durable and before the second
+    // is written.
     let read_at_once = move |_| {
         let read = std::pin::pin!(reader.read(2..4, 100));
         let polled = read.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
@@ -147,7 +148,7 @@ async fn an_entry_that_still_waits_to_be_written_is_never_out_of_reach() {
 }
 
 #[tokio::test]
-async fn a_read_gives_at_least_one_entry_and_keeps_its_bound() {
+async fn read_respects_byte_limit_but_returns_at_least_one_entry() {
     let disk = MemoryDisk::default();
     for options in [OPTIONS, NO_CACHE] {
         let (wal, _) = try_open(&disk, options).await.unwrap();
@@ -168,7 +169,7 @@ async fn a_read_gives_at_least_one_entry_and_keeps_its_bound() {
 }
 
 #[tokio::test]
-async fn an_append_that_leaves_a_gap_is_refused_and_changes_nothing() {
+async fn append_with_a_gap_is_rejected_and_changes_nothing() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "a")]).await.unwrap();
@@ -198,7 +199,7 @@ async fn many_groups_share_one_sync() {
     }
     wal.close().await;
     assert_eq!(*done.lock(), 50);
-    // One for the batch, one for the segment that is prepared meanwhile.
+    // One sync for the batch, and one for the segment that is preallocated concurrently.
     assert!(
         disk.syncs() - before <= 2,
         "{} syncs",
@@ -207,7 +208,7 @@ async fn many_groups_share_one_sync() {
 }
 
 #[tokio::test]
-async fn a_log_rolls_and_reads_back_over_segments() {
+async fn log_rolls_and_reads_across_segments() {
     let disk = MemoryDisk::default();
     for options in [OPTIONS, NO_CACHE] {
         let (wal, _) = try_open(&disk, options).await.unwrap();
@@ -226,7 +227,7 @@ async fn a_log_rolls_and_reads_back_over_segments() {
 }
 
 #[tokio::test]
-async fn an_entry_larger_than_a_segment_is_kept() {
+async fn entry_larger_than_a_segment_is_stored() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     let large = entry(1, &"y".repeat(100_000));
@@ -241,7 +242,7 @@ async fn an_entry_larger_than_a_segment_is_kept() {
 }
 
 #[tokio::test]
-async fn purged_segments_go_and_votes_stay() {
+async fn purged_segments_are_removed_and_votes_are_kept() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let (busy, quiet) = (wal.group(GROUP), wal.group(GroupId(2)));
@@ -265,7 +266,7 @@ async fn purged_segments_go_and_votes_stay() {
         .unwrap();
 }
 
-/// Lets every task run that can.
+/// Yields repeatedly so that every runnable task can make progress.
 pub(super) async fn settle() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -273,7 +274,7 @@ pub(super) async fn settle() {
 }
 
 #[tokio::test]
-async fn the_group_that_holds_the_oldest_segment_is_named() {
+async fn group_pinning_the_oldest_segment_is_reported_as_lagging() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     store(
@@ -300,7 +301,7 @@ async fn the_group_that_holds_the_oldest_segment_is_named() {
 }
 
 #[tokio::test]
-async fn a_group_that_goes_on_no_more_is_carried_along_and_older_segments_go() {
+async fn idle_group_is_relocated_so_old_segments_can_be_removed() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let left = wal.group(GroupId(2));
@@ -313,7 +314,7 @@ async fn a_group_that_goes_on_no_more_is_carried_along_and_older_segments_go() {
     wal.group(GROUP).purge(id(40), None).await.unwrap();
     assert!(wal.segments() > 3);
     wal.carry_laggards(3, 1).await.unwrap();
-    assert!(wal.segments() > 3, "it is too large to be carried");
+    assert!(wal.segments() > 3, "the group should be too large to relocate");
     wal.carry_laggards(3, 1 << 10).await.unwrap();
     settle().await;
     assert!(wal.segments() <= 2);
@@ -326,7 +327,7 @@ async fn a_group_that_goes_on_no_more_is_carried_along_and_older_segments_go() {
 }
 
 #[tokio::test]
-async fn a_purge_beyond_the_log_takes_the_chain_of_the_snapshot() {
+async fn purge_beyond_the_log_adopts_the_snapshot_chain_hash() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     store(&log, vec![entry(1, "a")]).await.unwrap();
@@ -342,7 +343,7 @@ async fn a_purge_beyond_the_log_takes_the_chain_of_the_snapshot() {
 }
 
 #[tokio::test]
-async fn equal_logs_have_equal_chains_whatever_was_truncated_between() {
+async fn equal_logs_have_equal_chain_hashes_despite_truncations() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let (one, two) = (wal.group(GroupId(1)), wal.group(GroupId(2)));
@@ -362,7 +363,7 @@ async fn equal_logs_have_equal_chains_whatever_was_truncated_between() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_for_ever_and_nothing_is_acknowledged_any_more() {
+async fn failed_sync_permanently_fails_the_log() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
@@ -373,7 +374,7 @@ async fn a_failed_sync_is_for_ever_and_nothing_is_acknowledged_any_more() {
         store(&log, vec![entry(2, "b")]).await,
         Err(WalError::Failed { .. })
     ));
-    // The disk would take it now.
+    // The disk would accept writes again, but the log stays failed.
     assert!(matches!(
         store(&log, vec![entry(3, "c")]).await,
         Err(WalError::Failed { .. })
@@ -400,7 +401,7 @@ async fn a_failed_sync_is_for_ever_and_nothing_is_acknowledged_any_more() {
 }
 
 #[tokio::test]
-async fn a_disk_that_fails_to_read_takes_appends_over_several_segments() {
+async fn appends_roll_across_segments_while_disk_reads_fail() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
@@ -412,7 +413,7 @@ async fn a_disk_that_fails_to_read_takes_appends_over_several_segments() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_makes_appends_wait_and_ends_by_itself() {
+async fn full_disk_blocks_appends_until_space_is_freed() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
@@ -439,13 +440,13 @@ async fn a_full_disk_makes_appends_wait_and_ends_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_longer_than_a_segment_waits_for_room_like_any_other() {
+async fn batch_larger_than_a_segment_waits_for_disk_space() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
     store(&log, vec![entry(1, "a")]).await.unwrap();
     settle().await;
-    // Room for the segment after the next one, and for nothing else.
+    // Leave space only for the segment after the next one.
     disk.faults(|faults| faults.capacity_bytes = Some(3 * 4_096));
     let large = entry(2, &"y".repeat(100_000));
     let (reply, answer) = oneshot::channel();
@@ -464,7 +465,7 @@ async fn a_batch_longer_than_a_segment_waits_for_room_like_any_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_committed_position_is_written_when_idle_and_never_waited_for() {
+async fn commit_position_is_written_in_the_background_when_idle() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     log.save_committed(Bytes::from("7"));
@@ -478,7 +479,7 @@ async fn a_committed_position_is_written_when_idle_and_never_waited_for() {
 }
 
 #[tokio::test]
-async fn what_one_group_has_committed_is_durable_with_the_purge_of_another() {
+async fn commit_position_is_made_durable_by_another_groups_purge() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let (one, other) = (wal.group(GROUP), wal.group(GroupId(2)));
@@ -492,7 +493,7 @@ async fn what_one_group_has_committed_is_durable_with_the_purge_of_another() {
 }
 
 #[tokio::test]
-async fn a_closed_log_has_written_what_waited_and_takes_no_more() {
+async fn close_flushes_pending_writes_and_rejects_new_ones() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
@@ -512,7 +513,7 @@ async fn a_closed_log_has_written_what_waited_and_takes_no_more() {
 }
 
 #[tokio::test]
-async fn the_production_disk_carries_a_log_over_a_restart() {
+async fn log_survives_restarts_on_a_real_disk() {
     let parent = tempfile::tempdir().unwrap();
     let disk: Arc<dyn runtime::Disk> = Arc::new(runtime::real::RealDisk::start().unwrap());
     let env = Env {
@@ -530,7 +531,7 @@ async fn the_production_disk_carries_a_log_over_a_restart() {
 }
 
 #[tokio::test]
-async fn what_is_kept_of_an_entry_is_told_with_its_place_and_chain() {
+async fn entry_storage_reports_location_and_chain_hash() {
     let disk = MemoryDisk::default();
     let wal = open(&disk).await;
     let log = wal.group(GROUP);
@@ -543,10 +544,10 @@ async fn what_is_kept_of_an_entry_is_told_with_its_place_and_chain() {
         chain,
     } = log.kept(2)
     else {
-        panic!("entry 2 is there")
+        panic!("entry 2 should be stored")
     };
     assert_eq!(Some(chain), log.chain(2));
-    let record = disk.synced(&file, offset, bytes).expect("it is durable");
+    let record = disk.synced(&file, offset, bytes).expect("the entry should be durable");
     assert!(record.windows(16).any(|part| part == chain.0));
     log.purge(id(2), None).await.unwrap();
     assert_eq!(log.kept(2), Kept::Purged);

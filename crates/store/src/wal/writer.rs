@@ -1,7 +1,9 @@
-//! The log's task: gathers what waits into one batch, writes and syncs it, answers.
-//! Promise: a batch is not written before the sync of the one before has returned; nothing is answered
-//! as done before its sync; after a failure nothing is answered as done any more.
-//! Not here: order of calls within a group (`group`), reading back (`recover`).
+//! The log's writer task: collects pending operations into a batch, writes and syncs it, and
+//! acknowledges them.
+//!
+//! Invariants: a batch is written only after the previous batch's sync has returned, no operation
+//! is acknowledged before its sync, and nothing is acknowledged after a failure. `group` orders the
+//! calls within a group, and `recover` reads the log back.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,16 +28,19 @@ use super::state::Place;
 use super::types::{Chain, EntryId, Record, WalError};
 use crate::GroupId;
 
-/// Bytes after which a batch takes no further operation: hashing and checksums of as many take the
-/// lane about 5 ms, a tenth of the shortest heartbeat. A single append may be larger.
+/// Size in bytes at which a batch stops accepting operations. Hashing and checksumming this much
+/// blocks the executor for about 5 ms, a tenth of the shortest heartbeat interval. A single append
+/// may exceed it.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// How long a committed position waits for a batch to ride with before it gets one of its own.
+/// How long a commit position waits to piggyback on a batch before it is written in a batch of its
+/// own.
 const COMMITTED_IDLE: Duration = Duration::from_millis(200);
 
-/// Called once with the outcome.
+/// A callback that is invoked once with the result of an operation.
 pub type Done = Box<dyn FnOnce(Result<(), WalError>) + Send>;
 
-/// An answer that is owed. Dropped ungiven, as when the runtime ends, it says that the log is closed.
+/// A pending completion callback. If it is dropped without being completed, for example at runtime
+/// shutdown, it reports that the log is closed.
 pub struct Answer(Option<Done>);
 
 impl Answer {
@@ -58,7 +63,7 @@ impl Drop for Answer {
     }
 }
 
-/// What a group asks of the log.
+/// A change to one group's log.
 pub enum Work {
     Append(Vec<Record>),
     Truncate(Option<EntryId>),
@@ -67,31 +72,31 @@ pub enum Work {
         chain: Option<Chain>,
     },
     Vote(Bytes),
-    /// All that the group holds, written once more so that older segments can go.
+    /// Rewrites all of the group's entries so that older segments can be removed.
     Carry(Vec<Record>),
 }
 
-/// One piece of work that must become durable.
+/// A submitted change that is waiting to become durable.
 pub struct Operation {
     pub group: Arc<Group>,
     pub ticket: u64,
     pub work: Work,
     pub answer: Answer,
-    /// Room in the queue, given back when the operation is settled.
+    /// The operation's share of the write queue, released when the operation completes.
     pub room: Option<OwnedSemaphorePermit>,
 }
 
-/// What the task receives.
+/// A request to the writer task.
 pub enum Mail {
     Operation(Operation),
-    /// Rides with the next batch.
+    /// Saves a commit position as part of the next batch.
     Committed(Arc<Group>, Bytes),
-    /// Write what waits, then end.
+    /// Writes all pending operations and stops the task.
     Close(oneshot::Sender<()>),
 }
 
 impl Work {
-    /// At most this many bytes in a segment.
+    /// Returns an upper bound on the encoded size in bytes.
     fn bytes_max(&self) -> usize {
         match self {
             Self::Append(records) => entries_bytes(records),
@@ -121,22 +126,22 @@ pub struct Writer {
     pub mail: Receiver<Mail>,
     pub preparer: Preparer,
     pub lane: Lane,
-    /// The segment being written and where the next batch goes.
+    /// The segment being written. The next batch starts at `offset`.
     pub active: Arc<Segment>,
     pub offset: u64,
-    /// The number of the next batch.
+    /// The sequence number of the next batch.
     pub batch: u64,
-    /// The segment after the active one, being prepared.
+    /// The task that preallocates the segment after the active one.
     pub next: Option<Task<io::Result<Arc<Segment>>>>,
     pub committed: BTreeMap<GroupId, (Arc<Group>, Bytes)>,
-    /// Entries that the present batch holds once more, with their places there.
+    /// The entries rewritten in the current batch: their group, first index and new locations.
     pub carried: Vec<(Arc<Group>, u64, Vec<Place>)>,
     pub collector: Option<Task<()>>,
     pub closing: Option<oneshot::Sender<()>>,
 }
 
 impl Writer {
-    /// Runs until closed, failed, or every handle is dropped.
+    /// Writes batches until the log is closed or fails, or every handle is dropped.
     pub async fn run(mut self) {
         while let Some(operations) = self.gather().await {
             if let Err(failure) = self.write(operations).await {
@@ -150,16 +155,18 @@ impl Writer {
         }
         self.end_tasks().await;
         if let Some(closing) = self.closing.take() {
-            // Whoever asked may have gone.
+            // The caller may have stopped waiting.
             let _ = closing.send(());
         }
     }
 
-    /// After it nothing touches the directory any more, so that it can be opened again.
+    /// Stops the background tasks. Afterward nothing accesses the directory, so the log can be
+    /// reopened.
     async fn end_tasks(&mut self) {
         if let Some(next) = self.next.take() {
             next.abort();
-            // Aborted or done, both are fine: an unfinished segment goes at the next opening.
+            // It does not matter whether the task was aborted or finished: an incomplete segment is
+            // removed at the next startup.
             drop(next.await);
         }
         if let Some(collector) = self.collector.take() {
@@ -167,8 +174,8 @@ impl Writer {
         }
     }
 
-    /// What the next batch holds; empty when only committed positions are to be written; `None` at
-    /// the end.
+    /// Collects the operations for the next batch. The result is empty if only commit positions are
+    /// pending, and `None` at shutdown.
     async fn gather(&mut self) -> Option<Vec<Operation>> {
         let mut operations = Vec::new();
         let mut bytes = 0;
@@ -251,11 +258,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Answers what is durable.
+    /// Marks `operations` as durable and acknowledges them.
     fn settle(&self, operations: Vec<Operation>) {
         let cache_bytes = self.core.options.cache_bytes;
         for operation in operations {
-            // The lock ends with this statement: whoever is answered may take it at once.
+            // Release the lock before the callback runs, because the callback may take it
+            // immediately.
             operation
                 .group
                 .state
@@ -278,8 +286,10 @@ impl Writer {
         BATCH_HEAD_BYTES + works.chain(committed).sum::<usize>()
     }
 
-    /// Rolls if a batch does not fit. A batch larger than a segment makes its segment longer, before anything of it is
-    /// written: a full disk is waited for, while a write that fails would end the log.
+    /// Ensures that a batch fits in the active segment, rolling to the next segment if necessary.
+    ///
+    /// For a batch larger than a segment, the segment is extended before anything is written.
+    /// Extending can wait out a full disk, whereas a failed write would permanently fail the log.
     async fn make_room(&mut self, bytes_max: usize) -> io::Result<()> {
         let bytes = (bytes_max + MARKER_BYTES) as u64;
         if self.offset > SEGMENT_HEAD_BYTES as u64 {
@@ -292,7 +302,8 @@ impl Writer {
         if end <= self.active.bytes {
             return Ok(());
         }
-        // One at a time asks the disk for room, so that what the log says of that is true.
+        // Let the preallocation finish first. Only one allocation may run at a time, or the
+        // reported `NoSpace` health could be wrong.
         let next = self.prepared().await?;
         self.next = Some(self.lane.spawn("wal-ready", async { Ok(next) }));
         self.preparer.lengthen(&self.active, end).await
@@ -323,7 +334,8 @@ impl Writer {
         }
     }
 
-    /// Begins a segment with what older segments say, so that they can go.
+    /// Writes a summary of every group at the start of a segment, so that older segments can be
+    /// removed.
     fn restate(&self, stamp: Stamp, batch: &mut Vec<u8>) {
         for group in self.core.all_groups() {
             let state = group.state.lock();
@@ -333,7 +345,7 @@ impl Writer {
         }
     }
 
-    /// Bytes of what the first batch of a segment says of older ones.
+    /// Returns the encoded size of the group summaries in a segment's first batch.
     fn restated_bytes(&self) -> u64 {
         let mut restated = Vec::new();
         self.restate(self.stamp(), &mut restated);
@@ -372,7 +384,8 @@ impl Writer {
         }
     }
 
-    /// The places are known before the bytes are durable; readers find such entries in the cache.
+    /// Encodes entries into the batch and records their locations. Until the batch is durable,
+    /// readers get these entries from the cache.
     fn put_entries(&self, stamp: Stamp, batch: &mut Vec<u8>, group: &Group, records: &[Record]) {
         let mut chain = group.state.lock().written.tail_chain();
         let mut places = Vec::with_capacity(records.len());
@@ -391,7 +404,7 @@ impl Writer {
             .for_each(|(id, place)| state.written.append(id, place));
     }
 
-    /// Adds one entry to the batch; where it will stand.
+    /// Encodes one entry into the batch and returns the location that it will have in the segment.
     fn put_entry(
         &self,
         (stamp, group): (Stamp, GroupId),
@@ -413,8 +426,11 @@ impl Writer {
         }
     }
 
-    /// Cuts the group's log before its first entry and writes the same entries behind that, in one batch: whoever reads
-    /// the segments finds the log as it was. Nothing is written where it has changed since it was read.
+    /// Relocates a group's entries by writing a truncation to before its first entry, followed by
+    /// the same entries.
+    ///
+    /// Both are in one batch, so replay produces an unchanged log. Nothing is written if the log
+    /// has changed since the entries were read.
     fn put_again(
         &mut self,
         stamp: Stamp,
@@ -435,7 +451,7 @@ impl Writer {
         }
     }
 
-    /// The segment after the active one, once there is room for it.
+    /// Waits for the next segment to be preallocated and returns it.
     async fn prepared(&mut self) -> io::Result<Arc<Segment>> {
         let next = self
             .next
@@ -456,15 +472,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Lets segments go that no group needs, oldest first, beside the commit path: to the journal, if there
-    /// is one.
+    /// Starts a background task that removes the segments no group needs, oldest first. They are
+    /// moved to the journal if there is one.
     fn collect(&mut self) {
         if self
             .collector
             .as_ref()
             .is_some_and(|running| !running.is_finished())
         {
-            return; // The next removal comes back to it.
+            return; // The next purge, truncation or relocation triggers another collection.
         }
         let needed = self
             .core
@@ -482,7 +498,8 @@ impl Writer {
         let core = self.core.clone();
         self.collector = Some(self.lane.spawn("wal-collect", async move {
             for segment in gone.into_values() {
-                // Synced one by one: a gap between segments would look like loss.
+                // Sync each removal separately, because a gap between segments would look like data
+                // loss.
                 let left = match &core.journal {
                     Some(journal) => journal.take(&segment).await,
                     None => {
@@ -491,7 +508,7 @@ impl Writer {
                     }
                 };
                 if let Err(error) = left {
-                    tracing::warn!(%error, "a segment could not leave the log; the next start tries again");
+                    tracing::warn!(%error, "failed to remove an unneeded log segment; it will be retried after the next restart");
                     return;
                 }
             }
@@ -501,7 +518,7 @@ impl Writer {
     fn fail(&mut self, failure: Failure) {
         let Failure { error, operations } = failure;
         self.core.fail(&error.to_string());
-        tracing::error!(%error, waiting = operations.len(), "the log has failed and acknowledges nothing any more");
+        tracing::error!(%error, waiting = operations.len(), "the write-ahead log has failed and no longer accepts writes");
         for operation in operations {
             operation.answer.give(Err(self.core.end()));
         }
@@ -516,7 +533,7 @@ impl Writer {
     }
 }
 
-/// What failed, and what was waiting for it.
+/// A fatal I/O error and the operations that were waiting on the failed write.
 struct Failure {
     error: io::Error,
     operations: Vec<Operation>,
@@ -524,7 +541,7 @@ struct Failure {
 
 enum Waited {
     Mail(Mail),
-    /// Nothing came, and committed positions wait.
+    /// No request arrived before the timeout, and commit positions are waiting to be written.
     Idle,
     End,
 }

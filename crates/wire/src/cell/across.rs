@@ -1,6 +1,8 @@
-//! Work across cells in its stored form, in both directions.
-//! Promise: what one direction writes the other reads back as the same value; every field is checked.
-//! Not here: what the values mean (`domain::cell::across`).
+//! Protobuf conversions for cross-cell routing: remote agent requests, reservations and remote
+//! agents.
+//!
+//! Every value round-trips unchanged, and decoding validates every field. The types are documented
+//! in the `cross_cell` module of the `acd` crate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,11 +66,12 @@ pub(super) fn claim_answered_to_wire(said: &ClaimAnswered) -> pb::ClaimAnswered 
 pub(super) fn claim_answered(stored: &pb::ClaimAnswered) -> Read<ClaimAnswered> {
     Ok(ClaimAnswered {
         offer: offer(stored.offer.as_ref())?,
-        answer: claim_answer(need(stored.answer.as_ref(), "answer")?)?,
+        answer: claim_answer(need(stored.answer.as_ref(), "reply")?)?,
     })
 }
 
-/// The answer to a claim, as entries, snapshots and the cells' leaders send it.
+/// Encodes the response to a remote agent request, for log entries, snapshots and RPCs between cell
+/// leaders.
 pub fn claim_answer_to_wire(answer: &ClaimAnswer) -> pb::ClaimAnswer {
     use pb::claim_answer::Answer;
     let answer = match answer {
@@ -93,15 +96,15 @@ pub fn claim_answer_to_wire(answer: &ClaimAnswer) -> pb::ClaimAnswer {
     }
 }
 
-/// The same back.
+/// Decodes the response to a remote agent request.
 ///
 /// # Errors
-/// Says which field is missing or has no meaning.
+/// Fails if a field is missing or invalid.
 pub fn claim_answer(stored: &pb::ClaimAnswer) -> Read<ClaimAnswer> {
     use pb::claim_answer::Answer;
-    Ok(match need(stored.answer.as_ref(), "answer")? {
+    Ok(match need(stored.answer.as_ref(), "reply")? {
         Answer::Reserved(reserved) => ClaimAnswer::Reserved {
-            agent: name(&reserved.agent, "answer.agent")?,
+            agent: name(&reserved.agent, "reply.agent")?,
             session: Session(reserved.session),
             units: reserved.units,
             others: Arc::new(others(reserved.others.as_ref())?),
@@ -113,7 +116,8 @@ pub fn claim_answer(stored: &pb::ClaimAnswer) -> Read<ClaimAnswer> {
     })
 }
 
-/// The agent to whom work is passed on, as entries and the cells' leaders send it.
+/// Encodes the target agent of a transfer or assignment, for log entries and RPCs between cell
+/// leaders.
 pub fn agent_target_to_wire(to: &AgentTarget) -> pb::AgentTarget {
     pb::AgentTarget {
         agent: to.agent.to_string(),
@@ -122,10 +126,10 @@ pub fn agent_target_to_wire(to: &AgentTarget) -> pb::AgentTarget {
     }
 }
 
-/// The same back.
+/// Decodes the target agent of a transfer or assignment.
 ///
 /// # Errors
-/// Says which field is missing or has no meaning.
+/// Fails if a field is missing or invalid.
 pub fn agent_target(stored: &pb::AgentTarget) -> Read<AgentTarget> {
     Ok(AgentTarget {
         agent: name(&stored.agent, "target.agent")?,
@@ -134,7 +138,7 @@ pub fn agent_target(stored: &pb::AgentTarget) -> Read<AgentTarget> {
     })
 }
 
-/// What a conversation's cell asks for, as entries and the cells' leaders send it.
+/// Encodes a request to reserve a remote agent, for log entries and RPCs between cell leaders.
 pub fn reserve_to_wire(asked: &Reserve) -> pb::Reserve {
     let needs = &asked.needs;
     let who = match &needs.who {
@@ -162,10 +166,10 @@ pub fn reserve_to_wire(asked: &Reserve) -> pb::Reserve {
     }
 }
 
-/// The same back.
+/// Decodes a request to reserve a remote agent.
 ///
 /// # Errors
-/// Says which field is missing or has no meaning.
+/// Fails if a field is missing or invalid.
 pub fn reserve(stored: &pb::Reserve) -> Read<Reserve> {
     let passed = stored.passed_over.iter();
     Ok(Reserve {
@@ -173,19 +177,19 @@ pub fn reserve(stored: &pb::Reserve) -> Read<Reserve> {
         settled_below: stored.settled_below,
         needs: Needs {
             conversation: conversation(stored.conversation.as_ref())?,
-            queue: name(&stored.queue, "reserve.queue")?,
-            channel: name(&stored.channel, "reserve.channel")?,
+            queue: name(&stored.queue, "reserve_agent.queue")?,
+            channel: name(&stored.channel, "reserve_agent.channel")?,
             plan: PlanVersion(stored.plan),
-            widened: small(stored.widened, "reserve.widened")?,
+            widened: small(stored.widened, "reserve_agent.overflow_level")?,
             residency: residency(&stored.residency)?,
             who: match &stored.who {
                 None => Who::Anybody,
-                Some(pb::reserve::Who::Named(agent)) => Who::Named(name(agent, "reserve.named")?),
-                Some(pb::reserve::Who::Owner(agent)) => Who::Owner(name(agent, "reserve.owner")?),
+                Some(pb::reserve::Who::Named(agent)) => Who::Named(name(agent, "reserve_agent.named")?),
+                Some(pb::reserve::Who::Owner(agent)) => Who::Owner(name(agent, "reserve_agent.owner")?),
             },
-            prefer: optional_name(stored.prefer.as_ref(), "reserve.prefer")?,
+            prefer: optional_name(stored.prefer.as_ref(), "reserve_agent.preferred_agent")?,
             passed_over: passed
-                .map(|agent| name(agent, "reserve.passed_over"))
+                .map(|agent| name(agent, "reserve_agent.excluded_agents"))
                 .collect::<Read<_>>()?,
             place: match &stored.place {
                 None => None,
@@ -199,7 +203,7 @@ pub fn reserve(stored: &pb::Reserve) -> Read<Reserve> {
     })
 }
 
-/// That units are free, as entries and the cells' leaders send it.
+/// Encodes the release of a reservation, for log entries and RPCs between cell leaders.
 pub fn settle_to_wire(said: Settle) -> pb::Settle {
     pb::Settle {
         offer: Some(offer_to_wire(said.offer)),
@@ -207,10 +211,10 @@ pub fn settle_to_wire(said: Settle) -> pb::Settle {
     }
 }
 
-/// The same back.
+/// Decodes the release of a reservation.
 ///
 /// # Errors
-/// Says which field is missing or has no meaning.
+/// Fails if a field is missing or invalid.
 pub fn settle(stored: &pb::Settle) -> Read<Settle> {
     Ok(Settle {
         offer: offer(stored.offer.as_ref())?,
@@ -233,11 +237,12 @@ fn slot_end(stored: i32) -> Read<SlotEnd> {
         Ok(pb::SlotEnd::Missed) => Ok(SlotEnd::Missed),
         Ok(pb::SlotEnd::Answered) => Ok(SlotEnd::Answered { handled: false }),
         Ok(pb::SlotEnd::Handled) => Ok(SlotEnd::Answered { handled: true }),
-        Ok(pb::SlotEnd::Unspecified) | Err(_) => Err(bad_enum("slot_end", stored)),
+        Ok(pb::SlotEnd::Unspecified) | Err(_) => Err(bad_enum("outcome", stored)),
     }
 }
 
-/// That an agent is away, as entries and the cells' leaders send it.
+/// Encodes a notice that a remote agent is unavailable, for log entries and RPCs between cell
+/// leaders.
 pub fn agent_away_to_wire(away: &AgentAway) -> pb::AgentAway {
     pb::AgentAway {
         agent: away.agent.to_string(),
@@ -250,14 +255,14 @@ pub fn agent_away_to_wire(away: &AgentAway) -> pb::AgentAway {
     }
 }
 
-/// The same back.
+/// Decodes a notice that a remote agent is unavailable.
 ///
 /// # Errors
-/// Says which field is missing or has no meaning.
+/// Fails if a field is missing or invalid.
 pub fn agent_away(stored: &pb::AgentAway) -> Read<AgentAway> {
     let offers = stored.offers.iter();
     Ok(AgentAway {
-        agent: name(&stored.agent, "away.agent")?,
+        agent: name(&stored.agent, "remote_agent_presence.agent")?,
         session: Session(stored.session),
         offers: offers
             .map(|found| offer(Some(found)))
@@ -300,9 +305,9 @@ pub(crate) fn claims(stored: &pb::ClaimsOn) -> Read<(CellId, ClaimsOn)> {
     use pb::claim::Stage as Stored;
     let mut live = BTreeMap::new();
     for row in &stored.live {
-        let stage = match need(row.stage.as_ref(), "claim.stage")? {
+        let stage = match need(row.stage.as_ref(), "remote_request.stage")? {
             Stored::Asked(asked) => Stage::Asked {
-                only: optional_name(asked.only.as_ref(), "claim.only")?,
+                only: optional_name(asked.only.as_ref(), "remote_request.only_agent")?,
                 in_line: asked.in_line,
                 choice: shared_choice(asked.choice.as_ref())?,
             },
@@ -314,7 +319,7 @@ pub(crate) fn claims(stored: &pb::ClaimsOn) -> Read<(CellId, ClaimsOn)> {
             since: CellTime(row.since_ms),
             stage,
         };
-        once("claims", row.n, live.insert(row.n, claim))?;
+        once("remote_requests", row.n, live.insert(row.n, claim))?;
     }
     let claims = ClaimsOn {
         last: stored.last,
@@ -349,11 +354,11 @@ pub(super) fn slot_to_wire(n: u64, slot: &Slot) -> pb::Slot {
 
 fn slot(stored: &pb::Slot) -> Read<Slot> {
     Ok(Slot {
-        agent: name(&stored.agent, "slot.agent")?,
+        agent: name(&stored.agent, "reservation.agent")?,
         session: Session(stored.session),
         conversation: conversation(stored.conversation.as_ref())?,
-        queue: name(&stored.queue, "slot.queue")?,
-        channel: name(&stored.channel, "slot.channel")?,
+        queue: name(&stored.queue, "reservation.queue")?,
+        channel: name(&stored.channel, "reservation.channel")?,
         units: stored.units,
         since: CellTime(stored.since_ms),
         others: Arc::new(others(stored.others.as_ref())?),
@@ -395,16 +400,16 @@ fn in_line(stored: &pb::ClaimInLine) -> Read<InLine> {
     let passed = stored.passed_over.iter();
     Ok(InLine {
         conversation: conversation(stored.conversation.as_ref())?,
-        queue: name(&stored.queue, "in_line.queue")?,
-        channel: name(&stored.channel, "in_line.channel")?,
+        queue: name(&stored.queue, "queued.queue")?,
+        channel: name(&stored.channel, "queued.channel")?,
         plan: PlanVersion(stored.plan),
-        widened: small(stored.widened, "in_line.widened")?,
+        widened: small(stored.widened, "queued.overflow_level")?,
         residency: residency(&stored.residency)?,
-        only: optional_name(stored.only.as_ref(), "in_line.only")?,
+        only: optional_name(stored.only.as_ref(), "queued.only_agent")?,
         passed_over: passed
-            .map(|agent| name(agent, "in_line.passed_over"))
+            .map(|agent| name(agent, "queued.excluded_agents"))
             .collect::<Read<_>>()?,
-        key: line_place(need(stored.place.as_ref(), "in_line.place")?)?,
+        key: line_place(need(stored.place.as_ref(), "queued.sort_key")?)?,
         heard_at: CellTime(stored.heard_at_ms),
     })
 }
@@ -412,13 +417,13 @@ fn in_line(stored: &pb::ClaimInLine) -> Read<InLine> {
 pub(crate) fn slots(stored: &pb::SlotsFor) -> Read<(CellId, SlotsFor)> {
     let mut live = BTreeMap::new();
     for row in &stored.live {
-        once("slots", row.n, live.insert(row.n, slot(row)?))?;
+        once("reservations", row.n, live.insert(row.n, slot(row)?))?;
     }
     let mut settled = Ranges::default();
     let mut next = 0;
     for pair in stored.settled.chunks(2) {
         let bad = |value| WireError::BadValue {
-            field: "slots.settled",
+            field: "reservations.released_ranges",
             value,
         };
         let [first, last] = *pair else {
@@ -432,7 +437,7 @@ pub(crate) fn slots(stored: &pb::SlotsFor) -> Read<(CellId, SlotsFor)> {
     }
     let mut waiting = BTreeMap::new();
     for row in &stored.in_line {
-        once("in_line", row.n, waiting.insert(row.n, in_line(row)?))?;
+        once("queued", row.n, waiting.insert(row.n, in_line(row)?))?;
     }
     let slots = SlotsFor {
         settled_below: stored.settled_below,
@@ -456,7 +461,7 @@ pub(crate) fn guest_to_wire(conversation: LogIndex, guest: &Guest) -> pb::Guest 
 pub(crate) fn guest(stored: &pb::Guest) -> Read<(LogIndex, Guest)> {
     let guest = Guest {
         cell: CellId(stored.cell),
-        agent: name(&stored.agent, "guest.agent")?,
+        agent: name(&stored.agent, "remote_agent.agent")?,
         session: Session(stored.session),
         claim: stored.claim,
     };

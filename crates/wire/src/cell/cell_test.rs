@@ -1,4 +1,4 @@
-//! Claims about the stored form of a cell's entries.
+//! Tests for the serialization of cell log entries.
 
 use domain::cell::command::{Command, Entry};
 use domain::cell::version::NEWEST_VERSION;
@@ -13,28 +13,28 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn every_entry_comes_back_as_it_was(entry in entries()) {
+    fn entry_round_trips(entry in entries()) {
         prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
     }
 
     #[test]
-    fn a_trace_is_kept_beside_an_entry_and_changes_nothing_in_it(entry in entries()) {
+    fn traceparent_round_trips_without_changing_entry(entry in entries()) {
         let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let traced = encode_traced(&entry, trace.to_owned());
         prop_assert_eq!(decode_entry(&traced), Ok(entry.clone()));
         prop_assert_eq!(decode_traced(&traced), Ok((entry.clone(), trace.to_owned())));
-        // One that nobody traces holds no byte of it.
+        // An empty `traceparent` adds no bytes.
         prop_assert_eq!(encode_traced(&entry, String::new()), encode_entry(&entry));
         prop_assert_eq!(traced.len(), encode_entry(&entry).len() + 2 + trace.len());
     }
 
     #[test]
-    fn bytes_from_outside_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
+    fn decoding_arbitrary_bytes_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
         let _ = decode_entry(&bytes);
     }
 
     #[test]
-    fn a_damaged_entry_never_panics(entry in entries(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
+    fn decoding_corrupt_entry_does_not_panic(entry in entries(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
         let mut bytes = encode_entry(&entry);
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
@@ -44,13 +44,13 @@ proptest! {
 }
 
 #[test]
-fn an_entry_of_a_newer_format_is_refused() {
+fn newer_entry_format_is_rejected() {
     let mut bytes = encode_entry(&Entry {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::tick(),
     });
-    // Field 1 comes first: its tag, then the format.
+    // The encoding starts with field 1: its tag, then the format version.
     assert_eq!(bytes[..2], [8, 1]);
     bytes[1] = 9;
     assert_eq!(
@@ -60,7 +60,7 @@ fn an_entry_of_a_newer_format_is_refused() {
 }
 
 #[test]
-fn an_entry_of_a_newer_machine_is_refused_before_its_command_is_looked_at() {
+fn newer_machine_version_is_rejected_before_command_is_decoded() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
     let refused = Err(WireError::NewerMachine {
         found: newer,
@@ -72,20 +72,21 @@ fn an_entry_of_a_newer_machine_is_refused_before_its_command_is_looked_at() {
         command: Command::RaiseVersion(newer),
     });
     assert_eq!(decode_entry(&raise), refused);
-    // A command that this program lacks reads as no command at all: the version says why.
+    // An unknown command decodes as a missing one, so the version check must come first to give a
+    // useful error.
     let unheard_of = [8, 1, 32, newer.0 as u8];
     assert_eq!(decode_entry(&unheard_of), refused);
 }
 
 #[test]
-fn a_raise_to_a_newer_machine_is_refused_whatever_its_entry_says_of_itself() {
+fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
     let mut bytes = encode_entry(&Entry {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::RaiseVersion(NEWEST_VERSION),
     });
-    // The version stands last, as the only field of the command.
+    // The version is the last byte, because it is the command's only field.
     assert_eq!(bytes.last(), Some(&(NEWEST_VERSION.0 as u8)));
     bytes.pop();
     bytes.push(newer.0 as u8);
@@ -99,7 +100,7 @@ fn a_raise_to_a_newer_machine_is_refused_whatever_its_entry_says_of_itself() {
 }
 
 #[test]
-fn an_entry_without_a_format_or_a_command_is_refused() {
+fn entry_without_format_or_command_is_rejected() {
     assert_eq!(decode_entry(&[]), Err(WireError::NoFormat));
     assert_eq!(
         decode_entry(&[8, 1]),
@@ -108,8 +109,8 @@ fn an_entry_without_a_format_or_a_command_is_refused() {
 }
 
 #[test]
-fn the_stored_bytes_of_a_tick_do_not_change() {
-    // Golden: logs of earlier versions hold these bytes.
+fn tick_encoding_is_stable() {
+    // Golden value: logs written by earlier releases contain these bytes.
     let bytes = encode_entry(&Entry {
         at: CellTime(5),
         wall_ms: 6,

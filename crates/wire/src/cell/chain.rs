@@ -1,7 +1,10 @@
-//! Applying entries with the machine's chain: `h = H(previous h, index, reply, events)`.
-//! Promise: replicas and proofs move the chain on by this one function; machines that answered and
-//! did the same have the same chain, and once they differ it never agrees again.
-//! Not here: the bytes of replies and events (`event`), comparing chains (`conversation`).
+//! Applies log entries while maintaining the state machine's hash chain: `h = H(previous h, index,
+//! reply, events)`.
+//!
+//! Replicas and the verifier all advance the chain through this one function. State machines that
+//! produced the same replies and events have the same hash, and after a divergence the hashes never
+//! match again. `event` encodes the replies and events, and the `actors` crate compares hashes
+//! between replicas.
 
 use domain::cell::checkpoint::Digest;
 use domain::cell::command::Entry;
@@ -11,21 +14,22 @@ use domain::ids::LogIndex;
 
 use super::event;
 
-/// Bytes of the buffer that are kept from one entry to the next: most entries need less than 1 KiB,
-/// one that moves a thousand conversations some 16 KiB.
+/// Maximum buffer capacity retained between entries, in bytes. Most entries need less than 1 KiB,
+/// and one that moves 1,000 conversations needs about 16 KiB.
 const KEPT_BYTES: usize = 64 * 1_024;
 
-/// Applies entries and moves the chain on. It keeps a buffer and no state.
+/// Applies entries to a cell and advances its hash chain. Holds only a reusable buffer.
 #[derive(Debug, Default)]
 pub struct Applier {
     bytes: Vec<u8>,
 }
 
 impl Applier {
-    /// Applies one committed entry, in log order. Total, as `Cell::apply` is.
+    /// Applies one committed entry. Entries must be applied in log order. Like `Cell::apply`, this
+    /// never fails.
     ///
-    /// The chain begins with the entry that brings `CHAIN_SINCE` into force, so that replicas whose
-    /// programs learnt of it at different times have the same.
+    /// The chain starts at the entry that raises the state machine version to `CHAIN_SINCE`, so
+    /// replicas agree on it even if they were upgraded at different times.
     pub fn apply(&mut self, cell: &mut Cell, index: LogIndex, entry: &Entry) -> Applied {
         let applied = cell.apply(index, entry);
         if cell.version() >= CHAIN_SINCE {
@@ -35,7 +39,7 @@ impl Applier {
         applied
     }
 
-    /// The chain after one more entry.
+    /// Returns the chain hash after the entry at `index`.
     fn next(&mut self, before: Digest, index: LogIndex, applied: &Applied) -> Digest {
         self.bytes.clear();
         self.bytes.extend_from_slice(&before.0);
@@ -51,7 +55,8 @@ impl Applier {
         chain
     }
 
-    /// Adds what `lay` writes behind its length, so that no two lists of events have the same bytes.
+    /// Appends the bytes that `encode` writes, with a length prefix so that different event lists
+    /// never encode to the same bytes.
     fn lay(&mut self, lay: impl FnOnce(&mut Vec<u8>)) {
         let at = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
@@ -61,7 +66,8 @@ impl Applier {
     }
 }
 
-/// A hash cut to 16 bytes, as that of the log's chain.
+/// Returns the BLAKE3 hash of `bytes` truncated to 16 bytes, the same size as in the log's hash
+/// chain.
 pub(super) fn cut(bytes: &[u8]) -> Digest {
     let hash = blake3::hash(bytes);
     let mut cut = [0; 16];

@@ -1,4 +1,4 @@
-//! Claims about the machine's chain.
+//! Tests for the state machine's hash chain.
 
 use std::sync::Arc;
 
@@ -27,10 +27,10 @@ impl Chained {
         }
     }
 
-    /// A cell with a plan in which the chain goes on.
+    /// Returns a cell that has a routing configuration and an active hash chain.
     fn begun() -> Self {
         let mut chained = Self::new();
-        let plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample has no fault");
+        let plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample configuration is valid");
         chained.apply(Command::AdoptPlan(VersionedPlan {
             version: PlanVersion(1),
             plan: Arc::new(plan),
@@ -82,7 +82,7 @@ fn send(index: u64, text: &str) -> Command {
 }
 
 #[test]
-fn the_chain_begins_with_the_entry_that_brings_its_version_into_force() {
+fn chain_starts_at_entry_that_raises_the_version() {
     let mut early = Chained::new();
     early.apply(Command::RaiseVersion(BUCKETS_SINCE));
     early.apply(open("ann"));
@@ -92,10 +92,10 @@ fn the_chain_begins_with_the_entry_that_brings_its_version_into_force() {
 }
 
 #[test]
-fn every_entry_moves_the_chain_refusals_and_idle_ones_too() {
+fn every_entry_advances_chain_including_refusals_and_no_ops() {
     let mut chained = Chained::begun();
     let mut seen = vec![chained.chain()];
-    // A message to nobody is refused, and nothing is due.
+    // The message to an unknown conversation is refused, and the tick has no timers to fire.
     for command in [
         open("ann"),
         send(99, "hi"),
@@ -109,7 +109,7 @@ fn every_entry_moves_the_chain_refusals_and_idle_ones_too() {
 }
 
 #[test]
-fn machines_that_did_the_same_agree_and_one_other_byte_parts_them_for_good() {
+fn identical_histories_match_and_one_different_byte_diverges_permanently() {
     let (mut one, mut same, mut other) = (Chained::begun(), Chained::begun(), Chained::begun());
     for (chained, text) in [(&mut one, "hi"), (&mut same, "hi"), (&mut other, "ho")] {
         chained.apply(open("ann"));
@@ -122,9 +122,10 @@ fn machines_that_did_the_same_agree_and_one_other_byte_parts_them_for_good() {
     assert_ne!(one.chain(), other.chain());
 }
 
-/// Unless the sample plan has changed, a change of these bytes stops replicas of two releases in one cluster: it needs a machine version.
+/// If this hash changes and the sample configuration has not, replicas in a mixed-version cluster
+/// would diverge and halt. Such a change requires a new state machine version.
 #[test]
-fn the_chain_of_a_known_log_is_what_it_was() {
+fn chain_hash_of_known_log_is_stable() {
     let mut chained = Chained::begun();
     chained.apply(open("ann"));
     chained.apply(send(3, "hi"));

@@ -1,7 +1,8 @@
-//! Replies and events of an applied entry as bytes, for the machine's chain alone.
-//! Promise: equal replies and events have equal bytes, in every release that knows the same machine
-//! version; the rules for a change stand in the schema `event.proto`.
-//! Not here: hashing them (`chain`). Nothing reads these bytes back.
+//! Encodes the reply and events of an applied entry, as input to the state machine's hash chain.
+//!
+//! Invariant: equal replies and events encode to equal bytes in every release that supports the
+//! same state machine version. `event.proto` gives the rules for changing the encoding.
+//! `hash_chain` hashes the bytes, and nothing decodes them.
 
 mod claims;
 
@@ -27,7 +28,7 @@ use crate::snapshot::conversation_to_wire::{
     conversation, ending, item, phase, rating, receipt, remark,
 };
 
-/// How `AppliedEvent.item_added` begins: its field number and that a length follows.
+/// The protobuf tag of `AppliedEvent.item_added`: field 2, length-delimited.
 const ITEM_ADDED_KEY: u8 = 2 << 3 | 2;
 
 fn reply(reply: &Reply) -> pb::AppliedReply {
@@ -46,7 +47,8 @@ fn reply(reply: &Reply) -> pb::AppliedReply {
     }
 }
 
-/// The number of a refusal. What else it says follows from the state, which the events cover.
+/// Returns the stable numeric code of a refusal. Its other fields derive from the state, which the
+/// events already cover.
 fn number(refusal: &Refusal) -> u32 {
     match refusal {
         Refusal::ConversationNotFound { .. } => 1,
@@ -95,10 +97,11 @@ fn number(refusal: &Refusal) -> u32 {
     }
 }
 
-/// Adds an event to `bytes`.
+/// Appends the encoding of `event` to `bytes`.
 pub(super) fn lay_event(event: &Event, bytes: &mut Vec<u8>) {
     let laid = match event {
-        // Nearly every entry of a busy cell: not by way of a value that has room for the largest kind.
+        // Fast path for the most common event. It avoids building an `AppliedEvent`, which is as
+        // large as its largest variant.
         Event::ItemAdded { conversation, item } => {
             bytes.push(ITEM_ADDED_KEY);
             item_added(*conversation, item).encode_length_delimited(bytes)
@@ -108,7 +111,7 @@ pub(super) fn lay_event(event: &Event, bytes: &mut Vec<u8>) {
     laid.expect("a Vec grows as needed");
 }
 
-/// Adds a reply to `bytes`.
+/// Appends the encoding of a reply to `bytes`.
 pub(super) fn lay_reply(done: &Reply, bytes: &mut Vec<u8>) {
     reply(done).encode(bytes).expect("a Vec grows as needed");
 }
@@ -191,8 +194,8 @@ fn of_conversation(event: &Event) -> Option<Kind> {
     })
 }
 
-/// What is known of a customer, and what follows from it for the place. Nothing else of the record is read: its transcript may be
-/// long.
+/// Encodes the customer's details and the resulting priority and boost. The rest of the
+/// conversation is omitted, because its transcript may be long.
 fn described(known: &Conversation) -> pb::Conversation {
     pb::Conversation {
         id: Some(id(known.id)),
@@ -421,7 +424,7 @@ fn leader_counted(
     }
 }
 
-/// What concerns the cell itself. Exhaustive: an event without bytes is a fault of this file.
+/// Encodes cell-level events. The match is exhaustive, because every event must have an encoding.
 fn of_cell(event: &Event) -> Option<Kind> {
     Some(match event {
         Event::VersionRaised { version } => Kind::VersionRaised(version.0),
@@ -450,7 +453,8 @@ fn of_cell(event: &Event) -> Option<Kind> {
         Event::Alarm(raised) => Kind::Alarm(alarm(raised)),
         Event::Checkpointed { mark } => Kind::Checkpointed(mark_to_wire(*mark)),
         Event::Archived(next) => Kind::Archived(archived_upto(next)),
-        // Named one by one, so that a new event is missed by the compiler and not by the chain.
+        // Listed explicitly, so that a new event causes a compile error instead of being left out
+        // of the hash chain.
         Event::Opened { .. }
         | Event::Described { .. }
         | Event::ItemAdded { .. }
@@ -520,7 +524,7 @@ fn of_staff(event: &Event) -> Option<Kind> {
     })
 }
 
-/// The version and a hash of the content, which has up to 1 MiB.
+/// Encodes the configuration's version and a hash of its content, which can be up to 1 MiB.
 fn plan_adopted(plan: &VersionedPlan) -> pb::PlanAdopted {
     let content = crate::plan::plan_to_wire(&plan.plan).encode_to_vec();
     pb::PlanAdopted {
@@ -562,7 +566,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_item_is_laid_as_the_schema_says() {
+    fn item_fast_path_matches_schema_encoding() {
         let item = Item {
             sequence: Sequence(7),
             at: CellTime(11),

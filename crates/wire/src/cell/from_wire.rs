@@ -1,6 +1,7 @@
-//! From stored commands to the domain's.
-//! Promise: every field is checked; nothing is guessed.
-//! Not here: the way there (`to_wire`).
+//! Decodes cell commands from their protobuf form.
+//!
+//! Every field is validated, and a missing required field is an error. The reverse conversion is in
+//! `to_wire`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,9 +94,9 @@ fn command(stored: &Stored) -> Read<Command> {
     })
 }
 
-/// Queues for whose work an agent has no time.
+/// Decodes the list of queues whose conversations would not finish before the agent's shift ends.
 pub(crate) fn too_long(stored: &[String]) -> Read<Vec<QueueId>> {
-    let queues = stored.iter().map(|queue| name(queue, "agent.too_long"));
+    let queues = stored.iter().map(|queue| name(queue, "agent.blocked_queues"));
     queues.collect()
 }
 
@@ -110,9 +111,9 @@ pub(crate) fn shift(stored: i32) -> Read<Shift> {
 
 fn widen_queue(stored: &pb::WidenQueue) -> Read<WidenQueue> {
     Ok(WidenQueue {
-        queue: name(&stored.queue, "widen_queue.queue")?,
+        queue: name(&stored.queue, "overflow_queue.queue")?,
         plan: PlanVersion(stored.plan),
-        steps: small(stored.steps, "widen_queue.steps")?,
+        steps: small(stored.steps, "overflow_queue.steps")?,
         within: residency(&stored.within)?,
     })
 }
@@ -149,7 +150,7 @@ pub(crate) fn held_buckets(stored: &pb::HeldBuckets) -> Read<HeldBuckets> {
     for row in &stored.regions {
         let bits = row.held.as_ref();
         let bytes = bits.try_into().map_err(|_| WireError::BadValue {
-            field: "buckets.held",
+            field: "buckets.bitmap",
             value: bits.len() as u64,
         })?;
         let set = BucketSet::from_bytes(bytes);
@@ -170,7 +171,7 @@ pub(crate) fn held_buckets(stored: &pb::HeldBuckets) -> Read<HeldBuckets> {
 }
 
 pub(crate) fn adopt_plan(stored: &pb::AdoptPlan) -> Read<VersionedPlan> {
-    let plan = crate::plan::plan_from_wire(need(stored.plan.as_ref(), "plan")?)?;
+    let plan = crate::plan::plan_from_wire(need(stored.plan.as_ref(), "config")?)?;
     Ok(VersionedPlan {
         version: PlanVersion(stored.version),
         plan: Arc::new(plan),
@@ -196,7 +197,7 @@ fn open(stored: &pb::Open) -> Read<Open> {
         previous: optional_conversation(stored.previous.as_ref()),
         free_in: optional_cell(stored.free_in),
         closed: stored.closed.as_ref().map(out_of_hours).transpose()?,
-        served_by: optional_name(stored.served_by.as_ref(), "open.served_by")?,
+        served_by: optional_name(stored.served_by.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,
         decided: stored.decided.as_ref().map(decided).transpose()?,
         says: stored.says.as_ref().map(|says| {
@@ -210,7 +211,7 @@ fn open(stored: &pb::Open) -> Read<Open> {
 
 fn decided(stored: &pb::Decided) -> Read<Box<Decided>> {
     Ok(Box::new(Decided {
-        queue: optional_name(stored.queue.as_ref(), "decided.queue")?,
+        queue: optional_name(stored.queue.as_ref(), "hook_decision.queue")?,
         urgency: maybe_urgency(stored.urgency)?,
         boost_ms: stored.boost_ms,
     }))
@@ -223,7 +224,7 @@ fn out_of_hours(stored: &pb::OutOfHours) -> Read<Box<OutOfHours>> {
     }))
 }
 
-/// A cell, 0 for none.
+/// Decodes an optional cell ID, where 0 means none.
 pub(crate) fn optional_cell(stored: u32) -> Option<CellId> {
     (stored != 0).then_some(CellId(stored))
 }
@@ -231,7 +232,7 @@ pub(crate) fn optional_cell(stored: u32) -> Option<CellId> {
 fn sort(stored: &pb::Sort) -> Read<Sort> {
     Ok(Sort {
         conversation: conversation(stored.conversation.as_ref())?,
-        open: Box::new(open(need(stored.open.as_ref(), "sort.open")?)?),
+        open: Box::new(open(need(stored.open.as_ref(), "classify.open")?)?),
     })
 }
 
@@ -282,7 +283,7 @@ fn hand_off(stored: &pb::HandOff) -> Read<HandOff> {
 }
 
 pub(crate) fn intent(stored: Option<&pb::Intent>) -> Read<Intent> {
-    let stored = need(stored, "intent")?;
+    let stored = need(stored, "status")?;
     Ok(if stored.ready {
         Intent::Ready
     } else {
@@ -318,7 +319,7 @@ fn set_intent(stored: &pb::SetIntent) -> Read<SetIntent> {
         agent: name(&stored.agent, "agent")?,
         request_id: request_id(stored.request_id.as_ref())?,
         session: stored.session.map(Session),
-        staff: optional_name(stored.staff.as_ref(), "staff")?,
+        staff: optional_name(stored.staff.as_ref(), "supervisor")?,
         intent: intent(stored.intent.as_ref())?,
         why: stored.why.clone(),
     })
@@ -403,7 +404,7 @@ fn release(stored: &pb::Release) -> Read<Release> {
     Ok(Release {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "staff")?,
+        staff: name(&stored.staff, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }
@@ -412,7 +413,7 @@ fn requeue(stored: &pb::Requeue) -> Read<Requeue> {
     Ok(Requeue {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "staff")?,
+        staff: name(&stored.staff, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }
@@ -421,7 +422,7 @@ fn assign(stored: &pb::Assign) -> Read<Assign> {
     Ok(Assign {
         conversation: conversation(stored.conversation.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "staff")?,
+        staff: name(&stored.staff, "supervisor")?,
         to: across::agent_target(need(stored.target.as_ref(), "target")?)?,
         reason: stored.reason.clone(),
     })
@@ -431,7 +432,7 @@ fn queue_act(stored: &pb::QueueAct) -> Read<QueueAct> {
     Ok(QueueAct {
         queue: name(&stored.queue, "queue")?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "staff")?,
+        staff: name(&stored.staff, "supervisor")?,
         reason: stored.reason.clone(),
     })
 }

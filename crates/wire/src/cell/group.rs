@@ -1,6 +1,8 @@
-//! The groups into which supervisors put agents, in their stored form, in both directions.
-//! Promise: what one direction writes the other reads back as the same value; every field is checked.
-//! Not here: floor plans (`plan`).
+//! Protobuf conversions for a supervisor's reassignment of an agent to another team, pool or skill
+//! set.
+//!
+//! Every value round-trips unchanged, and decoding validates every field. Routing configurations
+//! are converted in `routing_config`.
 
 use std::collections::BTreeMap;
 
@@ -30,11 +32,11 @@ fn group_to_wire(group: &Group) -> pb::Group {
 }
 
 fn group(stored: Option<&pb::Group>) -> Read<Group> {
-    let stored = need(stored, "group")?;
+    let stored = need(stored, "assignment")?;
     let mut skills = BTreeMap::new();
     for row in &stored.skills {
-        let level = Level(small(row.count, "group.skills")?);
-        skills.insert(name(&row.id, "group.skills")?, level);
+        let level = Level(small(row.count, "assignment.skills")?);
+        skills.insert(name(&row.id, "assignment.skills")?, level);
     }
     Ok(Group {
         team: stored.team.clone(),
@@ -58,9 +60,9 @@ pub(super) fn set_group_to_wire(act: &SetGroup) -> pb::SetGroup {
 
 pub(super) fn set_group(stored: &pb::SetGroup) -> Read<SetGroup> {
     Ok(SetGroup {
-        agent: name(&stored.agent, "set_group.agent")?,
+        agent: name(&stored.agent, "reassign_agent.agent")?,
         request_id: request_id(stored.request_id.as_ref())?,
-        staff: name(&stored.staff, "set_group.staff")?,
+        staff: name(&stored.staff, "reassign_agent.supervisor")?,
         group: group(stored.group.as_ref())?,
         why: stored.why.clone(),
     })
@@ -79,7 +81,7 @@ pub(crate) fn moved(stored: &pb::Moved) -> Read<Box<Moved>> {
     Ok(Box::new(Moved {
         plan: PlanVersion(stored.plan),
         group: group(stored.group.as_ref())?,
-        staff: name(&stored.staff, "moved.staff")?,
+        staff: name(&stored.staff, "assignment_override.supervisor")?,
         why: stored.why.as_str().into(),
     }))
 }

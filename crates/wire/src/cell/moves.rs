@@ -1,7 +1,7 @@
-//! Customers and agents who change their cell, between the domain and stored messages: cells ask each other in the form in
-//! which it is logged.
-//! Promise: every field is written and checked.
-//! Not here: what it means (`domain::cell::command::TakeRegion`).
+//! Protobuf conversions for the commands that migrate customers and agents between cells.
+//!
+//! The same messages are used in the log and in RPCs between cells. Encoding writes every field and
+//! decoding validates every field. The commands are documented in the `acd` crate.
 
 use ::pb::store::v1 as pb;
 use domain::cell::command::{GiveAgents, TakeRegion};
@@ -10,7 +10,7 @@ use domain::ids::{AgentId, CellId, LogIndex};
 use crate::error::WireError;
 use crate::ids::name;
 
-/// Writes `TakeRegion`.
+/// Encodes the command by which a cell takes over a region's customers.
 pub fn take_region_to_wire(taken: &TakeRegion) -> pb::TakeRegion {
     let customers = taken.customers.iter();
     pb::TakeRegion {
@@ -26,10 +26,10 @@ pub fn take_region_to_wire(taken: &TakeRegion) -> pb::TakeRegion {
     }
 }
 
-/// Reads `TakeRegion`.
+/// Decodes the command by which a cell takes over a region's customers.
 ///
 /// # Errors
-/// When a name is not well formed.
+/// Fails if an ID is malformed.
 pub fn take_region(stored: &pb::TakeRegion) -> Result<TakeRegion, WireError> {
     let customer = |row: &pb::CustomerName| -> Result<_, WireError> {
         let account = name(&row.account, "customers.account")?;
@@ -47,17 +47,17 @@ pub fn take_region(stored: &pb::TakeRegion) -> Result<TakeRegion, WireError> {
     })
 }
 
-/// Writes `GiveAgents`.
+/// Encodes the command by which a cell hands agents over to another cell.
 pub fn give_agents_to_wire(given: &GiveAgents) -> pb::GiveAgents {
     pb::GiveAgents {
         agents: agent_seats_to_wire(&given.agents),
     }
 }
 
-/// Reads `GiveAgents`.
+/// Decodes the command by which a cell hands agents over to another cell.
 ///
 /// # Errors
-/// When a name is not well formed.
+/// Fails if an ID is malformed.
 pub fn give_agents(stored: &pb::GiveAgents) -> Result<GiveAgents, WireError> {
     let agents = agent_seats(&stored.agents)?;
     Ok(GiveAgents { agents })

@@ -1,6 +1,9 @@
-//! What a routing decision went by, in its stored form, in both directions.
-//! Promise: what one direction writes the other reads back as the same value; every field is checked.
-//! Not here: the decisions themselves (`snapshot`), claims that carry this (`cell::across`).
+//! Protobuf conversions for the inputs to a routing decision: the agents and cells that were
+//! considered or excluded.
+//!
+//! Every value round-trips unchanged, and decoding validates every field. The decisions themselves
+//! are encoded in `snapshot`, and the remote agent requests that carry these inputs in
+//! `cell::cross_cell`.
 
 use ::pb::store::v1 as pb;
 use domain::cell::choice::{Ahead, CELLS_MAX, Choice, Sight, Wish};
@@ -101,7 +104,7 @@ fn exclusion(stored: i32) -> Read<Exclusion> {
         Ok(pb::Exclusion::Retired) => Ok(Exclusion::Retired),
         Ok(pb::Exclusion::Residency) => Ok(Exclusion::Residency),
         Ok(pb::Exclusion::Contract) => Ok(Exclusion::Contract),
-        Ok(pb::Exclusion::Unspecified) | Err(_) => Err(bad_enum("excluded.why", stored)),
+        Ok(pb::Exclusion::Unspecified) | Err(_) => Err(bad_enum("excluded.reason", stored)),
     }
 }
 

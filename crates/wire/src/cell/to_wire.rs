@@ -1,6 +1,6 @@
-//! From the domain's commands to stored ones.
-//! Promise: every field is written.
-//! Not here: the way back (`from_wire`).
+//! Encodes cell commands into their protobuf form.
+//!
+//! Every field is written. The reverse conversion is in `from_wire`.
 
 use ::pb::store::v1::{self as pb, entry::Command as Stored};
 use domain::cell::archive::ArchivedUpto;

@@ -1,4 +1,4 @@
-//! Claims about the stored form of the control group's entries.
+//! Tests for the serialization of control log entries.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ fn places() -> impl Strategy<Value = Place> {
     ]
 }
 
-/// What is said of sites, and wanted of them and of nodes.
+/// Generates commands that change the state of a site or node.
 fn of_places() -> impl Strategy<Value = ControlCommand> {
     prop_oneof![
         (names(), 0..4_usize).prop_map(|(site, at)| ControlCommand::DeclareSite {
@@ -106,7 +106,7 @@ fn of_places() -> impl Strategy<Value = ControlCommand> {
     ]
 }
 
-/// Where cells are to vote.
+/// Generates commands that change the voter layout of cells.
 fn layouts() -> impl Strategy<Value = ControlCommand> {
     let sites = proptest::collection::btree_set(names(), 0..4);
     let changes = prop_oneof![
@@ -214,18 +214,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn every_control_entry_comes_back_as_it_was(at in any::<u64>(), wall_ms in any::<u64>(), command in commands()) {
+    fn control_entry_round_trips(at in any::<u64>(), wall_ms in any::<u64>(), command in commands()) {
         let entry = ControlEntry { at: CellTime(at), wall_ms, command };
         prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
     }
 
     #[test]
-    fn bytes_from_outside_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
+    fn decoding_arbitrary_bytes_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
         let _ = decode_entry(&bytes);
     }
 
     #[test]
-    fn a_damaged_entry_never_panics(command in commands(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
+    fn decoding_corrupt_entry_does_not_panic(command in commands(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
         let mut bytes = encode_entry(&ControlEntry { at: CellTime(1), wall_ms: 2, command });
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
@@ -235,7 +235,7 @@ proptest! {
 }
 
 #[test]
-fn a_plan_inside_an_entry_carries_its_own_format() {
+fn embedded_routing_config_has_its_own_format_version() {
     let plan = ApplyPlan {
         request_id: request("p-1"),
         by: "op".parse().expect("well formed"),
@@ -251,8 +251,9 @@ fn a_plan_inside_an_entry_carries_its_own_format() {
     let tenant = bytes
         .windows(7)
         .position(|window| window == b"default")
-        .expect("the plan's tenant is in it");
-    // Before the tenant stand its tag and length, before them the plan's format.
+        .expect("the entry contains the tenant name");
+    // The tenant is preceded by its tag and length, and those by the configuration's format
+    // version.
     bytes[tenant - 3] = 7;
     assert_eq!(
         decode_entry(&bytes),

@@ -1,6 +1,7 @@
-//! From stored control commands to the domain's.
-//! Promise: every field is checked; nothing is guessed.
-//! Not here: the way there (`to_wire`).
+//! Decodes control commands from their protobuf form.
+//!
+//! Every field is validated, and a missing required field is an error. The reverse conversion is in
+//! `to_wire`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -96,13 +97,13 @@ fn command(stored: &Stored) -> Read<ControlCommand> {
     })
 }
 
-/// Reads how far other sites are.
+/// Decodes the round-trip times to other sites.
 ///
 /// # Errors
-/// When what is named cannot be a site.
+/// Fails if a site ID is malformed.
 pub fn away(stored: &[pb::SiteDistance]) -> Result<Away, WireError> {
     let ways = stored.iter();
-    ways.map(|way| Ok((name(&way.site, "away.site")?, way.ms)))
+    ways.map(|way| Ok((name(&way.site, "rtts.site")?, way.ms)))
         .collect()
 }
 
@@ -218,8 +219,8 @@ fn replace_site(stored: &pb::ReplaceSite) -> Read<ReplaceSite> {
 
 fn place(stored: Option<&pb::Place>) -> Read<Place> {
     use pb::place::Place as Stored;
-    let stored = need(stored, "place")?;
-    Ok(match need(stored.place.as_ref(), "place.place")? {
+    let stored = need(stored, "target")?;
+    Ok(match need(stored.place.as_ref(), "target.target")? {
         Stored::Node(node) => Place::Node(NodeId(*node)),
         Stored::Site(site) => Place::Site(name(site, "place.site")?),
     })
@@ -244,7 +245,7 @@ fn resume(stored: &pb::Resume) -> Read<Resume> {
 }
 
 fn cell_votes(stored: &pb::CellVotes) -> Read<(CellId, BTreeSet<SiteId>)> {
-    let sites = stored.sites.iter().map(|site| name(site, "votes.site"));
+    let sites = stored.sites.iter().map(|site| name(site, "voter_sites.site"));
     Ok((CellId(stored.cell), sites.collect::<Read<_>>()?))
 }
 
@@ -291,7 +292,7 @@ fn apply_plan(stored: &pb::ApplyPlan) -> Read<ApplyPlan> {
         expected: PlanVersion(stored.expected),
         plan: Arc::new(crate::plan::plan_from_wire(need(
             stored.plan.as_ref(),
-            "plan",
+            "config",
         )?)?),
     })
 }

@@ -1,6 +1,7 @@
-//! From the domain's control commands to stored ones.
-//! Promise: every field is written, tables in order of their keys.
-//! Not here: the way back (`from_wire`).
+//! Encodes control commands into their protobuf form.
+//!
+//! Every field is written, and maps are written in key order. The reverse conversion is in
+//! `from_wire`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +81,7 @@ fn command(command: &ControlCommand) -> Stored {
     }
 }
 
-/// Writes how far other sites are.
+/// Encodes the round-trip times to other sites.
 pub fn away(away_ms: &Away) -> Vec<pb::SiteDistance> {
     let ways = away_ms.iter().map(|(site, ms)| pb::SiteDistance {
         site: site.to_string(),

@@ -1,7 +1,8 @@
-//! What differs between two floor plans, key by key, in the words of `floor.toml`.
-//! Promise: no difference is told exactly when the plans are equal; each value stands as the text of the
-//! plan has it.
-//! Not here: whether a plan is sound (`domain::control::check`), how people read it (`api`, `cli`).
+//! Computes the key-by-key difference between two routing configurations, in terms of
+//! `routing.toml`.
+//!
+//! Invariant: the diff is empty if and only if the configurations are equal. Values are reported as
+//! they are rendered in TOML. The `api` and `cli` crates format the result for display.
 
 use std::collections::BTreeMap;
 
@@ -10,50 +11,51 @@ use domain::plan::FloorPlan;
 use super::render::{INTAKE, Section, Value, sections};
 use super::sections::SECTIONS;
 
-/// Pairs of rows of two intake tables that are compared, about 1,000 rows each; of larger ones rows of
-/// the same place are compared.
+/// Maximum number of rule pairs to compare when aligning two lists of intake rules, or about 1,000
+/// rules in each. Larger lists are compared by position.
 const ROW_PAIRS_MAX: usize = 1_000_000;
 
-/// What became of a part of the plan.
+/// How a section changed between two configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DifferenceKind {
-    /// Only the later plan has it.
+    /// The section exists only in the new configuration.
     Added,
-    /// Only the earlier plan has it.
+    /// The section exists only in the old configuration.
     Removed,
-    /// Both have it, with other values.
+    /// The section exists in both, with different values.
     Changed,
 }
 
-/// A part that differs.
+/// The difference in one section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanDifference {
-    /// What became of it.
+    /// Whether the section was added, removed or changed.
     pub kind: DifferenceKind,
-    /// The first word of its header: `queue`, `intake`; empty for the keys before the first header.
+    /// The section type, such as `queue` or `intake`. Empty for top-level keys.
     pub section: &'static str,
-    /// Which one: the queue's name; a row of the intake table by its place from 1, of a removed row the
-    /// place that it had; empty where there is one alone.
+    /// The section's name, such as the queue ID. For an intake rule, this is its 1-based position
+    /// (in the old list, if it was removed). Empty for sections that occur only once.
     pub name: String,
-    /// The keys that differ, in the order of the text.
+    /// The keys that differ, in rendering order.
     pub keys: Vec<KeyDifference>,
 }
 
-/// A key that differs. Values stand as TOML.
+/// The difference in one key. Values are in TOML syntax.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyDifference {
-    /// The key; of an inline table `table.key`.
+    /// The key. Keys of an inline table are written as `table.key`.
     pub key: String,
-    /// The earlier value, if there was one.
+    /// The old value, or `None` if the key was added.
     pub old: Option<String>,
-    /// The later value, if there is one.
+    /// The new value, or `None` if the key was removed.
     pub new: Option<String>,
 }
 
-/// Keys and values, inline tables spread.
+/// Key-value pairs, with inline tables flattened.
 type Pairs = Vec<(String, String)>;
 
-/// What `after` has otherwise than `before`, in the order of the text; without a plan before, all of it.
+/// Returns the differences from `before` to `after`, in section order. If `before` is `None`, every
+/// section is reported as added.
 pub fn differences(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<PlanDifference> {
     let (old, old_rows) = parts(before);
     let (new, new_rows) = parts(Some(after));
@@ -70,14 +72,15 @@ pub fn differences(before: Option<&FloorPlan>, after: &FloorPlan) -> Vec<PlanDif
     }
     let row = |told| (rank(INTAKE), told);
     found.extend(rows(&old_rows, &new_rows).into_iter().map(row));
-    // Stable: within a section removed and changed parts by name, then added ones; rows by place.
+    // The sort is stable. Within a section type, removed and changed sections come first, by name,
+    // and then added ones. Intake rules stay in position order.
     found.sort_by_key(|(rank, _)| *rank);
     found.into_iter().map(|(_, told)| told).collect()
 }
 
-/// A part by the order of its section and its name.
+/// The sort key of a section: the rank of its type, then its name.
 type Place = (usize, String);
-/// The header of a part.
+/// The type and name of a section.
 type Part = (&'static str, String);
 
 fn parts(plan: Option<&FloorPlan>) -> (BTreeMap<Place, (Part, Pairs)>, Vec<Pairs>) {
@@ -96,7 +99,8 @@ fn parts(plan: Option<&FloorPlan>) -> (BTreeMap<Place, (Part, Pairs)>, Vec<Pairs
     (named, rows)
 }
 
-/// The place of a section in the text. What stands before all of them has no header.
+/// Returns the rank of a section type in the rendered file. Top-level keys, which have no header,
+/// come first.
 fn rank(kind: &str) -> usize {
     let found = SECTIONS.iter().position(|known| *known == kind);
     found.unwrap_or(0)
@@ -159,8 +163,8 @@ fn changed((section, name): &Part, old: &Pairs, new: &Pairs) -> Option<PlanDiffe
     })
 }
 
-/// Rows have no names: rows that both tables have in the same order are the same row, and what lies
-/// between two of those is compared row by row.
+/// Diffs two lists of intake rules. Rules have no names, so the lists are aligned on their longest
+/// common subsequence, and the rules between two matches are compared by position.
 fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<PlanDifference> {
     let mut found = Vec::new();
     let (mut at_old, mut at_new) = (0, 0);
@@ -181,7 +185,8 @@ fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<PlanDifference> {
     found
 }
 
-/// The places of the longest run of rows that both tables have in the same order.
+/// Returns the index pairs of the longest common subsequence of rules. The common prefix and suffix
+/// are matched first.
 fn common(old: &[Pairs], new: &[Pairs]) -> Vec<(usize, usize)> {
     let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let (old_rest, new_rest) = (&old[head..], &new[head..]);
@@ -203,7 +208,7 @@ fn common(old: &[Pairs], new: &[Pairs]) -> Vec<(usize, usize)> {
     same
 }
 
-/// The longest common subsequence, by the table of the lengths that are left.
+/// Computes the longest common subsequence by dynamic programming over suffixes.
 fn longest(old: &[Pairs], new: &[Pairs]) -> Vec<(usize, usize)> {
     let width = new.len() + 1;
     let mut lengths = vec![0_usize; (old.len() + 1) * width];

@@ -1,4 +1,4 @@
-//! Claims about the difference of two plans.
+//! Tests for the routing configuration diff.
 
 use domain::plan::FloorPlan;
 use proptest::prelude::*;
@@ -8,17 +8,17 @@ use super::{SAMPLE, parse, parse_unchecked, render};
 use crate::samples::plans;
 
 fn sample() -> FloorPlan {
-    parse(SAMPLE).expect("the sample is sound")
+    parse(SAMPLE).expect("the sample configuration is valid")
 }
 
-/// The sample after a replacement in its canonical text.
+/// Returns the sample configuration after a replacement in its rendered text.
 fn sample_with(from: &str, to: &str) -> FloorPlan {
     let text = render(&sample());
     assert!(text.contains(from), "{from} is not in the sample");
-    parse_unchecked(&text.replacen(from, to, 1)).expect("the text can be read")
+    parse_unchecked(&text.replacen(from, to, 1)).expect("the modified text parses")
 }
 
-/// Differences as `kind section name: key old -> new, ...`.
+/// Formats each difference as `kind section name: key old -> new, ...`.
 fn told(before: &FloorPlan, after: &FloorPlan) -> Vec<String> {
     let line = |difference: &PlanDifference| {
         let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
@@ -35,7 +35,7 @@ fn told(before: &FloorPlan, after: &FloorPlan) -> Vec<String> {
     differences(Some(before), after).iter().map(line).collect()
 }
 
-/// The sample with these rows of its intake table, by their places.
+/// Returns the sample configuration with only the intake rules at these indexes.
 fn with_rows(places: &[usize]) -> FloorPlan {
     let sample = sample();
     let row = |place: &usize| sample.intake[*place].clone();
@@ -49,14 +49,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn plans_differ_exactly_when_a_difference_is_told(old in plans(), new in plans()) {
+    fn diff_is_empty_iff_configs_are_equal(old in plans(), new in plans()) {
         prop_assert_eq!(differences(Some(&old), &new).is_empty(), old == new);
         prop_assert!(differences(Some(&new), &new).is_empty());
     }
 }
 
 #[test]
-fn a_key_is_told_with_both_values_as_the_text_has_them() {
+fn changed_key_reports_old_and_new_toml_values() {
     let name = sample().queues.keys().next().expect("a queue").to_string();
     let mut after = sample();
     let queue = after.queues.values_mut().next().expect("a queue");
@@ -73,7 +73,7 @@ fn a_key_is_told_with_both_values_as_the_text_has_them() {
 }
 
 #[test]
-fn a_skill_of_an_agent_is_a_key_of_its_own() {
+fn agent_skill_is_diffed_as_separate_key() {
     let mut after = sample();
     let (name, agent) = after.agents.iter_mut().next().expect("an agent");
     let name = name.to_string();
@@ -88,7 +88,7 @@ fn a_skill_of_an_agent_is_a_key_of_its_own() {
 }
 
 #[test]
-fn what_is_new_or_gone_is_told_whole() {
+fn added_or_removed_section_lists_all_keys() {
     let mut after = sample();
     let (name, gone) = after.agents.pop_first().expect("an agent");
     let differences = differences(Some(&sample()), &after);
@@ -96,7 +96,7 @@ fn what_is_new_or_gone_is_told_whole() {
     assert_eq!(differences[0].kind, DifferenceKind::Removed);
     assert_eq!(differences[0].name, name.to_string());
     let capacity = differences[0].keys.iter().find(|key| key.key == "capacity");
-    let capacity = capacity.expect("every value is told");
+    let capacity = capacity.expect("every key is listed");
     assert_eq!(capacity.old, Some(gone.capacity.to_string()));
     assert_eq!(capacity.new, None);
     let added = super::diff::differences(Some(&after), &sample());
@@ -104,7 +104,7 @@ fn what_is_new_or_gone_is_told_whole() {
 }
 
 #[test]
-fn a_label_that_changes_is_a_key_of_its_section() {
+fn changed_label_is_reported_as_section_key() {
     let (skill, label) = sample().skills.pop_first().expect("a skill");
     let from = format!("{skill} = \"{label}\"");
     let after = sample_with(&from, &format!("{skill} = \"Other\""));
@@ -115,7 +115,7 @@ fn a_label_that_changes_is_a_key_of_its_section() {
 }
 
 #[test]
-fn a_row_that_is_put_in_leaves_the_rows_around_it_alone() {
+fn inserting_intake_rule_does_not_affect_neighbors() {
     let lines = told(&with_rows(&[0, 2, 3]), &with_rows(&[0, 1, 2, 3]));
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].starts_with("Added intake 2: "), "{lines:?}");
@@ -125,7 +125,7 @@ fn a_row_that_is_put_in_leaves_the_rows_around_it_alone() {
 }
 
 #[test]
-fn a_row_in_the_place_of_another_is_told_by_its_keys() {
+fn modified_intake_rule_reports_changed_keys() {
     let mut after = with_rows(&[0, 1, 2]);
     after.intake[1].boost_ms += 30_000;
     let lines = told(&with_rows(&[0, 1, 2]), &after);
@@ -133,7 +133,7 @@ fn a_row_in_the_place_of_another_is_told_by_its_keys() {
 }
 
 #[test]
-fn without_a_plan_before_everything_is_new() {
+fn everything_is_added_without_previous_config() {
     let all = differences(None, &sample());
     assert!(all.iter().all(|told| told.kind == DifferenceKind::Added));
     let sections: usize = sample().queues.len() + sample().agents.len();

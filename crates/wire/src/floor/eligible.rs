@@ -1,6 +1,8 @@
-//! Who may serve a queue, and the steps that let more agents in, as `floor.toml` says it.
-//! Promise: a step is written as what it relaxes and read as what holds from then on; both ways give the same plan.
-//! Not here: whether the names exist (`domain::control::check`).
+//! Parses and renders a queue's agent requirements and overflow steps in `routing.toml`.
+//!
+//! In the file, a step lists only what it relaxes. In memory, each step holds the complete
+//! requirements that apply from then on. The conversion round-trips. The `topology` crate validates
+//! that the referenced names exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +17,11 @@ use super::render::{Page, Value, quoted, texts};
 use super::sections::levels;
 use super::values::duration_text;
 
-/// The keys of a queue by which agents are let in.
+/// The queue keys that define which agents are eligible.
 pub(super) const KEYS: [&str; 6] = ["skills", "languages", "sites", "tier", "pools", "agents"];
 
-/// What a queue requires. One that names no pools is for the floor's own agents.
+/// Parses a queue's initial requirements. If no pools are listed, only the frontline pool is
+/// eligible.
 pub(super) fn requires<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Vec<Requirement> {
     let mut all = Vec::new();
     let skills = levels::<SkillId>(reader, table, "skills").into_iter();
@@ -42,7 +45,8 @@ pub(super) fn condition<'d>(
     compiled(reader, (table, "agents"))
 }
 
-/// The condition at a key. What is wrong with it is told where it stands.
+/// Compiles the condition expression at `key`. Reports a compile error at its position inside the
+/// string.
 pub(super) fn compiled<'d, A: Attribute>(
     reader: &mut Reader<'d>,
     (table, key): (&Section<'d>, &str),
@@ -53,13 +57,13 @@ pub(super) fn compiled<'d, A: Attribute>(
         Err(wrong) => wrong,
     };
     let part = source.get(wrong.at.clone()).filter(|part| !part.is_empty());
-    let place = part.map_or("at its end".to_owned(), |part| format!("at {part}"));
+    let place = part.map_or("at the end".to_owned(), |part| format!("at {part}"));
     let message = format!("{place}: {}", wrong.problem);
     reader.fault_within((table, key), wrong.at.start, message, wrong.suggestion);
     None
 }
 
-/// The steps of a queue that requires `all` at first.
+/// Parses the overflow steps of a queue whose initial requirements are `all`.
 pub(super) fn widen<'d>(
     reader: &mut Reader<'d>,
     table: &Section<'d>,
@@ -67,15 +71,15 @@ pub(super) fn widen<'d>(
 ) -> Vec<Widening> {
     let mut steps = Vec::new();
     let mut requires = all.to_vec();
-    for row in reader.rows(table, "widen") {
+    for row in reader.rows(table, "overflow") {
         let keys = [
             "after",
-            "waiting",
-            "until",
+            "queue_depth",
+            "queue_depth_until",
             "expected_wait",
             "expected_wait_until",
             "below_target",
-            "site_trouble",
+            "site_degraded",
             "skills",
             "languages",
             "sites",
@@ -83,7 +87,7 @@ pub(super) fn widen<'d>(
             "tier",
             "pools",
             "agents",
-            "anybody",
+            "any_agent",
         ];
         reader.only(&row, &keys);
         let after_ms = reader.required_duration(&row, "after").unwrap_or_default();
@@ -98,10 +102,11 @@ pub(super) fn widen<'d>(
     steps
 }
 
-/// A step that begins with a long line or a long wait ends, where nothing else is said, with half of that.
+/// Parses a step's early triggers. A queue depth or expected wait trigger clears at half of its
+/// threshold, unless the step sets another value.
 fn early<'d>(reader: &mut Reader<'d>, row: &Section<'d>) -> Early {
-    let waiting: Option<u32> = reader.number(row, "waiting");
-    let until = reader.number(row, "until");
+    let waiting: Option<u32> = reader.number(row, "queue_depth");
+    let until = reader.number(row, "queue_depth_until");
     let wait_ms = reader.duration(row, "expected_wait");
     let wait_until_ms = reader.duration(row, "expected_wait_until");
     Early {
@@ -114,11 +119,12 @@ fn early<'d>(reader: &mut Reader<'d>, row: &Section<'d>) -> Early {
             until_ms: wait_until_ms.unwrap_or(from_ms / 2),
         }),
         below_target: reader.flag(row, "below_target").unwrap_or(false),
-        site_ails: reader.flag(row, "site_trouble").unwrap_or(false),
+        site_ails: reader.flag(row, "site_degraded").unwrap_or(false),
     }
 }
 
-/// Takes over what one step relaxes. A level of 0 drops the skill or language.
+/// Applies one step's relaxations to `requires`. A level of 0 removes the skill or language
+/// requirement.
 fn relax<'d>(reader: &mut Reader<'d>, row: &Section<'d>, requires: &mut Vec<Requirement>) {
     for (skill, level) in levels::<SkillId>(reader, row, "skills") {
         put(
@@ -150,16 +156,16 @@ fn relax<'d>(reader: &mut Reader<'d>, row: &Section<'d>, requires: &mut Vec<Requ
         None => {}
         Some("") => requires.retain(|one| !matches!(one, Requirement::Condition(_))),
         Some(_) => {
-            let message = "can only be dropped by a step: write agents = \"\"".to_owned();
+            let message = "cannot be changed by an overflow step, only removed: use agents = \"\"".to_owned();
             reader.fault_within((row, "agents"), 0, message, None);
         }
     }
-    if reader.flag(row, "anybody") == Some(true) {
+    if reader.flag(row, "any_agent") == Some(true) {
         open_to_the_floor(requires);
     }
 }
 
-/// Lets everybody of the floor serve who speaks the languages.
+/// Relaxes the requirements so that every frontline agent with the required languages is eligible.
 fn open_to_the_floor(requires: &mut Vec<Requirement>) {
     requires.retain_mut(|one| match one {
         Requirement::Skill(..) | Requirement::Sites(_) | Requirement::Condition(_) => false,
@@ -175,7 +181,8 @@ fn open_to_the_floor(requires: &mut Vec<Requirement>) {
     });
 }
 
-/// Puts a requirement in the place of the one about the same thing, or takes that one out.
+/// Inserts `new`, replacing any requirement on the same subject. If `drops` is true, removes that
+/// requirement instead.
 fn put(requires: &mut Vec<Requirement>, new: Requirement, drops: bool) {
     let same = requires.iter().position(|old| old.is_about_the_same(&new));
     match same {
@@ -189,7 +196,7 @@ fn put(requires: &mut Vec<Requirement>, new: Requirement, drops: bool) {
     }
 }
 
-/// What requirements are written as: a key and its value each.
+/// Renders requirements as key-value pairs.
 pub(super) fn render(page: &mut Page, requires: &[Requirement]) {
     page.inline("skills", skills(requires));
     page.inline("languages", languages(requires));
@@ -208,7 +215,7 @@ pub(super) fn render(page: &mut Page, requires: &[Requirement]) {
     }
 }
 
-/// Steps as one list of tables, each with what it relaxes.
+/// Renders overflow steps as an array of inline tables, each listing only what it relaxes.
 pub(super) fn render_steps(first: &[Requirement], steps: &[Widening]) -> String {
     let later = steps.iter().map(|step| &step.requires[..]);
     let before = [first].into_iter().chain(later);
@@ -260,11 +267,11 @@ fn relaxed(before: &[Requirement], step: &Widening) -> String {
     format!("{{ {} }}", keys.join(", "))
 }
 
-/// What lets a step begin for everybody who waits.
+/// Renders the triggers that activate a step for all waiting conversations.
 fn begins(early: Early) -> impl Iterator<Item = String> {
     let crowd = early.crowd.map(|Crowd { waiting, until }| {
-        let until = format!("until = {until}");
-        [format!("waiting = {waiting}"), until]
+        let until = format!("queue_depth_until = {until}");
+        [format!("queue_depth = {waiting}"), until]
     });
     let long_wait = early.long_wait.map(|LongWait { from_ms, until_ms }| {
         let text = |ms| quoted(&duration_text(ms));
@@ -273,7 +280,7 @@ fn begins(early: Early) -> impl Iterator<Item = String> {
     });
     let flags = [
         ("below_target", early.below_target),
-        ("site_trouble", early.site_ails),
+        ("site_degraded", early.site_ails),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set);
     let pairs = crowd.into_iter().chain(long_wait).flatten();
@@ -298,7 +305,7 @@ fn languages(requires: &[Requirement]) -> Levels {
     requires.iter().filter_map(language).collect()
 }
 
-/// Levels that are others now, and 0 for what is dropped.
+/// Returns the levels that changed, with 0 for those that were removed.
 fn changed(old: Levels, new: Levels) -> Levels {
     let same: BTreeSet<_> = old
         .iter()

@@ -1,10 +1,10 @@
-//! Claims about conditions of the intake table in `floor.toml`.
+//! Tests for the `when` conditions of intake rules in `routing.toml`.
 
 use domain::plan::FloorPlan;
 
 use super::{FloorFault, SAMPLE, parse};
 
-/// The sample with a first row that asks for this.
+/// Parses the sample configuration with an added first intake rule that has this condition.
 fn with(condition: &str) -> Result<FloorPlan, Vec<FloorFault>> {
     let declared =
         "[attribute.level]\nvalues = [\"gold\"]\n\n[attribute.orders]\ntype = \"number\"";
@@ -14,19 +14,19 @@ fn with(condition: &str) -> Result<FloorPlan, Vec<FloorFault>> {
 }
 
 #[test]
-fn a_row_joins_what_it_asks_with_and_or_and_not() {
+fn condition_supports_and_or_and_not() {
     let condition =
         "customer.level has \"gold\" and not channel == \"voice\" or number.orders >= 3";
-    let plan = with(condition).expect("has no fault");
-    let words = plan.intake[0].words.as_ref().expect("it asks");
+    let plan = with(condition).expect("the configuration is valid");
+    let words = plan.intake[0].words.as_ref().expect("the rule has criteria");
     let found = words.condition.as_ref().map(|found| found.source());
     assert_eq!(found, Some(condition));
 }
 
 #[test]
-fn a_condition_that_nothing_can_meet_is_refused_where_it_stands() {
+fn unsatisfiable_condition_is_reported_at_its_position() {
     let told = |condition: &str| {
-        let faults = with(condition).expect_err("the plan is faulty");
+        let faults = with(condition).expect_err("the configuration is invalid");
         let told = faults.iter().map(|fault| {
             let message = fault.message.trim_start_matches("intake[0].when");
             (fault.column, message.to_owned())
@@ -37,28 +37,28 @@ fn a_condition_that_nothing_can_meet_is_refused_where_it_stands() {
         (
             "customer.levle has \"gold\"",
             9,
-            ": there is no attribute \"levle\"",
+            ": unknown attribute \"levle\"",
         ),
         (
             "customer.level has \"golden\"",
             28,
-            ": there is no value \"golden\"",
+            ": unknown value \"golden\"",
         ),
         (
             "customer.orders has \"3\"",
             9,
-            ": \"orders\" is a number: write number.orders >= 1",
+            ": \"orders\" is a number: use number.orders >= 1",
         ),
         (
             "number.level >= 3",
             9,
-            ": \"level\" is no number: write customer.level has \"a value\"",
+            ": \"level\" is not a number: use customer.level has \"a value\"",
         ),
-        ("region == \"far\"", 19, ": there is no site \"far\""),
+        ("region == \"far\"", 19, ": unknown site \"far\""),
         (
             "topics == \"refund\"",
             19,
-            " at \"refund\": a set is asked with has: tags has \"refunds\"",
+            " at \"refund\": use \"has\" to test a set: tags has \"refunds\"",
         ),
     ] {
         assert_eq!(told(condition), [(column, message.to_owned())]);

@@ -1,6 +1,7 @@
-//! The queues of `floor.toml`.
-//! Promise: absent keys take the domain's defaults.
-//! Not here: overflow to anything but more agents, which is refused until it is built.
+//! Parses the `[queue.*]` sections of `routing.toml`.
+//!
+//! Omitted keys take their default values. Overflow can only make more agents eligible. Other
+//! overflow actions are not implemented yet and are rejected.
 
 use domain::plan::{
     AgentCost, QueuePlan, QueueTexts, ServiceLevel, Sticky, StickyIf, Timers, Weights,
@@ -13,19 +14,19 @@ use super::words::{
     DEFINITION, ON_AGENT_LOST, STICKY_IF, STRATEGY, URGENCY, WHEN_ISOLATED, WRAP_UP,
 };
 
-/// For how long an agent is remembered as the one who knows a customer, in milliseconds: a week.
+/// The default for how long a customer's last agent is remembered, in milliseconds (one week).
 const STICKY_WITHIN_MS: u64 = 7 * 24 * 3_600 * 1_000;
-/// For how long a customer waits for that agent alone, in milliseconds.
+/// The default for how long a returning customer waits for their last agent, in milliseconds.
 const STICKY_WAIT_MS: u64 = 30_000;
 
 pub(super) fn queue<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<QueuePlan> {
     let mut known = KEYS.to_vec();
     known.extend([
-        "widen",
-        "urgency",
+        "overflow",
+        "priority",
         "strategy",
         "weights",
-        "offer_to",
+        "simultaneous_offers",
         "waiting_max",
         "paused",
         "hours",
@@ -34,8 +35,8 @@ pub(super) fn queue<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<
         "when_isolated",
         "wrap_up",
         "boost_max",
-        "elsewhere",
-        "elsewhere_at",
+        "local_wait",
+        "local_wait_by_site",
         "costs",
         "service_level",
         "timers",
@@ -49,12 +50,12 @@ pub(super) fn queue<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<
         requires,
         weights: weights(reader, table),
         urgency: reader
-            .word(table, "urgency", URGENCY)
+            .word(table, "priority", URGENCY)
             .unwrap_or(usual.urgency),
         strategy: reader
             .word(table, "strategy", STRATEGY)
             .unwrap_or(usual.strategy),
-        offer_to: reader.number(table, "offer_to").unwrap_or(usual.offer_to),
+        offer_to: reader.number(table, "simultaneous_offers").unwrap_or(usual.offer_to),
         waiting_max: reader
             .number(table, "waiting_max")
             .unwrap_or(usual.waiting_max),
@@ -73,14 +74,15 @@ pub(super) fn queue<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<
         timers: timers(reader, table),
         service_level: service_level(reader, table),
         boost_ms_max: reader.duration(table, "boost_max").unwrap_or(0),
-        elsewhere_at_ms: durations(reader, table, "elsewhere_at"),
-        elsewhere_ms: reader.duration(table, "elsewhere").unwrap_or(0),
+        elsewhere_at_ms: durations(reader, table, "local_wait_by_site"),
+        elsewhere_ms: reader.duration(table, "local_wait").unwrap_or(0),
         costs: costs(reader, table),
         texts: texts(reader, table),
     })
 }
 
-/// What some agents of other sites cost: `{ agents = 'language.de < 5', wait = "20s" }`.
+/// Parses the extra costs of remote agents who match a condition, such as `{ agents = 'language.de
+/// < 5', wait = "20s" }`.
 fn costs<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> Vec<AgentCost> {
     let mut costs = Vec::new();
     for row in reader.rows(queue, "costs") {
@@ -89,7 +91,7 @@ fn costs<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> Vec<AgentCost> {
         let is_there = reader.keys(&row).iter().any(|key| key == "agents");
         let agents = match is_there {
             true => condition(reader, &row),
-            // That it is missing is told like everywhere.
+            // Called only to report the standard error for a missing key.
             false => reader.required_text(&row, "agents").and(None),
         };
         costs.extend(agents.map(|agents| AgentCost { agents, ms }));
@@ -110,7 +112,8 @@ fn weights<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> Weights {
     }
 }
 
-/// Whether returning customers wait for the agent who knows them: no, where the table is missing.
+/// Parses the last-agent routing settings. Returns `None`, which disables the feature, if the table
+/// is absent.
 fn sticky<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> Option<Sticky> {
     let table = reader.table(queue, "sticky")?;
     reader.only(&table, &["within", "wait", "only_if"]);
@@ -132,28 +135,28 @@ fn timers<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> Timers {
     };
     let keys: [(&str, &mut u64); 11] = [
         ("offer", &mut timers.offer_ms),
-        ("back_off", &mut timers.back_off_ms),
-        ("back_off_max", &mut timers.back_off_ms_max),
+        ("missed_offer_backoff", &mut timers.back_off_ms),
+        ("missed_offer_backoff_max", &mut timers.back_off_ms_max),
         ("first_reply_warn", &mut timers.first_reply_warn_ms),
         ("first_reply_reclaim", &mut timers.first_reply_reclaim_ms),
-        ("silent_warn", &mut timers.silent_warn_ms),
-        ("silent_hold", &mut timers.silent_hold_ms),
+        ("customer_idle_warning", &mut timers.silent_warn_ms),
+        ("customer_idle_hold", &mut timers.silent_hold_ms),
         ("agent_lost", &mut timers.agent_lost_ms),
-        ("prefer", &mut timers.prefer_ms),
+        ("preferred_agent_wait", &mut timers.prefer_ms),
         ("wrap_up", &mut timers.wrap_up_ms),
         ("hold_close", &mut timers.hold_close_ms),
     ];
     let known: Vec<&str> = keys
         .iter()
         .map(|(key, _)| *key)
-        .chain(["misses_max"])
+        .chain(["max_missed_offers"])
         .collect();
     reader.only(&table, &known);
     for (key, value) in keys {
         *value = reader.duration(&table, key).unwrap_or(*value);
     }
     timers.misses_max = reader
-        .number(&table, "misses_max")
+        .number(&table, "max_missed_offers")
         .unwrap_or(timers.misses_max);
     timers
 }
@@ -183,14 +186,14 @@ fn texts<'d>(reader: &mut Reader<'d>, queue: &Section<'d>) -> QueueTexts {
     };
     reader.only(
         &table,
-        &["greeting", "full", "paused", "nobody_staffed", "closed"],
+        &["greeting", "full", "paused", "no_agents", "closed"],
     );
     let mut read = |key| reader.text(&table, key).unwrap_or_default().into();
     QueueTexts {
         greeting: read("greeting"),
         full: read("full"),
         paused: read("paused"),
-        nobody_staffed: read("nobody_staffed"),
+        nobody_staffed: read("no_agents"),
         closed: read("closed"),
     }
 }

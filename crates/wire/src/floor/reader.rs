@@ -1,6 +1,7 @@
-//! Reads tables of a TOML document and remembers where everything stands.
-//! Promise: every fault is kept with its place; reading goes on after a fault.
-//! Not here: which keys a table has (`sections`, `queues`).
+//! A typed reader for TOML tables that tracks the source position of every key.
+//!
+//! The reader records each error with its position and continues, so that one pass reports all
+//! errors. `sections` and `queues` define the keys of each table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -13,21 +14,21 @@ use toml_edit::{Item, TableLike, Value};
 use super::FloorFault;
 use super::values;
 
-/// Keys under which overflow steps may be looked for.
+/// Keys that suggest a misnamed or misplaced overflow step.
 const OVERFLOW: [&str; 4] = ["step", "steps", "overflow", "action"];
-/// Ways to serve a customer otherwise than by more agents.
+/// Overflow actions that are planned but not implemented.
 const OVERFLOW_ACTIONS: [&str; 4] = ["callback", "bot", "ticket", "notice"];
 
-/// One table of the document.
+/// A table in the document, with its key path.
 pub(super) struct Section<'d> {
     table: &'d dyn TableLike,
     path: PlanPath,
-    /// Where the table begins, in bytes.
+    /// The byte offset at which the table starts.
     at: usize,
 }
 
 impl Section<'_> {
-    /// The name of the record that the table is: the last key on the way to it.
+    /// Returns the last key of the table's path, such as `web` for `[channel.web]`.
     pub(super) fn name(&self) -> &str {
         match self.path.0.last() {
             Some(PathStep::Key(name)) => name,
@@ -36,7 +37,7 @@ impl Section<'_> {
     }
 }
 
-/// The reader of one document.
+/// Reads typed values from one document and collects errors.
 pub(super) struct Reader<'d> {
     text: &'d str,
     faults: Vec<(usize, String, Option<String>)>,
@@ -68,7 +69,7 @@ impl<'d> Reader<'d> {
         !self.faults.is_empty()
     }
 
-    /// All faults in order of their places.
+    /// Returns all recorded errors, sorted by position.
     pub(super) fn into_faults(self) -> Vec<FloorFault> {
         let text = self.text;
         let mut faults: Vec<FloorFault> = self
@@ -88,13 +89,14 @@ impl<'d> Reader<'d> {
         faults
     }
 
-    /// Where a path stands; for what is not written in the file, where the nearest table around
-    /// it stands.
+    /// Returns the byte offset of `path`. If the key is not in the file, returns the offset of the
+    /// nearest enclosing table.
     pub(super) fn place_of(&self, path: &PlanPath) -> usize {
         let mut path = path.clone();
         let mut within = 0;
         if let Some(PathStep::Byte(at)) = path.0.last() {
-            // Behind the quote; a text with escapes or three quotes has its place a little further on.
+            // Skip the opening quote. The offset is slightly too small for strings with escapes or
+            // triple quotes.
             within = at + 1;
             path.0.pop();
         }
@@ -109,7 +111,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Refuses keys that are not `known`.
+    /// Records an error for every key of `section` that is not in `known`.
     pub(super) fn only(&mut self, section: &Section<'_>, known: &[&str]) {
         for (key, _) in section.table.iter() {
             if known.contains(&key) {
@@ -117,13 +119,14 @@ impl<'d> Reader<'d> {
             }
             let at = key_place(section, key);
             if OVERFLOW.contains(&key) {
-                let message = format!("\"{key}\": overflow steps are not built yet");
+                let message = format!("\"{key}\" is not valid here; put overflow steps in a queue's \"overflow\" list");
                 self.fault(at, message, None);
                 continue;
             }
             if OVERFLOW_ACTIONS.contains(&key) {
                 let message = format!(
-                    "\"{key}\": this way of overflow is known and not built yet; \"widen\" lets more agents serve"
+                    "\"{key}\": this overflow action is not supported yet; an \"overflow\" step \
+                     can only make more agents eligible"
                 );
                 self.fault(at, message, None);
                 continue;
@@ -137,7 +140,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// A table inside a table; `None` if it is absent or no table.
+    /// Reads a nested table. Returns `None` if the key is absent or is not a table.
     pub(super) fn table(&mut self, section: &Section<'d>, key: &str) -> Option<Section<'d>> {
         let item = self.item(section, key)?;
         let path = section.path.key(key);
@@ -151,7 +154,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// The tables inside a table of tables, each with its key.
+    /// Reads a table of tables, such as `[queue.*]`, and returns each with its key.
     pub(super) fn tables(
         &mut self,
         section: &Section<'d>,
@@ -166,7 +169,7 @@ impl<'d> Reader<'d> {
             .collect()
     }
 
-    /// The tables of an array of tables.
+    /// Reads an array of tables.
     pub(super) fn rows(&mut self, section: &Section<'d>, key: &str) -> Vec<Section<'d>> {
         let Some(item) = self.item(section, key) else {
             return Vec::new();
@@ -184,7 +187,7 @@ impl<'d> Reader<'d> {
                 })
                 .collect(),
             _ => self
-                .wrong(&path, item, "a list of tables")
+                .wrong(&path, item, "an array of tables")
                 .unwrap_or_default(),
         };
         let rows = tables.into_iter().enumerate().map(|(index, (table, at))| {
@@ -201,7 +204,7 @@ impl<'d> Reader<'d> {
         rows
     }
 
-    /// The keys of a table of plain values.
+    /// Returns the keys of a table.
     pub(super) fn keys(&self, section: &Section<'d>) -> Vec<String> {
         section
             .table
@@ -210,16 +213,16 @@ impl<'d> Reader<'d> {
             .collect()
     }
 
-    /// A text.
+    /// Reads a string.
     pub(super) fn text(&mut self, section: &Section<'d>, key: &str) -> Option<String> {
         let item = self.item(section, key)?;
         match item.as_str() {
             Some(text) => Some(text.to_owned()),
-            None => self.wrong(&section.path.key(key), item, "a text"),
+            None => self.wrong(&section.path.key(key), item, "a string"),
         }
     }
 
-    /// A whole number from 0 on.
+    /// Reads an integer that fits in `T`.
     pub(super) fn number<T: TryFrom<i64>>(
         &mut self,
         section: &Section<'d>,
@@ -228,19 +231,19 @@ impl<'d> Reader<'d> {
         let item = self.item(section, key)?;
         match item.as_integer().map(T::try_from) {
             Some(Ok(number)) => Some(number),
-            Some(Err(_)) => self.wrong(&section.path.key(key), item, "a number within its range"),
-            None => self.wrong(&section.path.key(key), item, "a whole number"),
+            Some(Err(_)) => self.wrong(&section.path.key(key), item, "a number within the allowed range"),
+            None => self.wrong(&section.path.key(key), item, "an integer"),
         }
     }
 
-    /// `true` or `false`.
+    /// Reads a boolean.
     pub(super) fn flag(&mut self, section: &Section<'d>, key: &str) -> Option<bool> {
         let item = self.item(section, key)?;
         item.as_bool()
             .or_else(|| self.wrong(&section.path.key(key), item, "true or false"))
     }
 
-    /// A time such as `"20s"`, in milliseconds.
+    /// Reads a duration such as `"20s"`, in milliseconds.
     pub(super) fn duration(&mut self, section: &Section<'d>, key: &str) -> Option<u64> {
         let item = self.item(section, key)?;
         let time = item.as_str().and_then(values::parse_duration);
@@ -248,12 +251,12 @@ impl<'d> Reader<'d> {
             self.wrong(
                 &section.path.key(key),
                 item,
-                "a time such as \"20s\", \"10m\" or \"24h\"",
+                "a duration such as \"20s\", \"10m\" or \"24h\"",
             )
         })
     }
 
-    /// A share such as `"80%"`, in thousandths.
+    /// Reads a percentage such as `"80%"`, in thousandths.
     pub(super) fn share(&mut self, section: &Section<'d>, key: &str) -> Option<u32> {
         let item = self.item(section, key)?;
         let share = item.as_str().and_then(values::parse_share);
@@ -261,12 +264,12 @@ impl<'d> Reader<'d> {
             self.wrong(
                 &section.path.key(key),
                 item,
-                "a share such as \"80%\" or \"82.5%\"",
+                "a percentage such as \"80%\" or \"82.5%\"",
             )
         })
     }
 
-    /// One of a few words.
+    /// Reads one of a fixed set of keywords and returns its value.
     pub(super) fn word<T: Copy>(
         &mut self,
         section: &Section<'d>,
@@ -284,22 +287,22 @@ impl<'d> Reader<'d> {
         let known = words.iter().map(|(word, _)| *word);
         let suggestion = nearest(text, known.clone()).map(str::to_owned);
         let list: Vec<&str> = known.collect();
-        let message = format!("{path}: \"{text}\" is none of {}", list.join(", "));
+        let message = format!("{path}: \"{text}\" is not one of {}", list.join(", "));
         self.fault(self.place_of(path), message, suggestion);
         None
     }
 
-    /// A list of texts.
+    /// Reads an array of strings.
     pub(super) fn texts(&mut self, section: &Section<'d>, key: &str) -> Option<Vec<String>> {
         let item = self.item(section, key)?;
         let texts = item.as_array().and_then(|array| {
             let texts = array.iter().map(|value| value.as_str().map(str::to_owned));
             texts.collect::<Option<Vec<String>>>()
         });
-        texts.or_else(|| self.wrong(&section.path.key(key), item, "a list of texts"))
+        texts.or_else(|| self.wrong(&section.path.key(key), item, "an array of strings"))
     }
 
-    /// A list of names.
+    /// Reads an array of IDs.
     pub(super) fn names<T: FromStr<Err = IdError> + Ord>(
         &mut self,
         section: &Section<'d>,
@@ -311,7 +314,7 @@ impl<'d> Reader<'d> {
         names.collect()
     }
 
-    /// A list of some of a few words.
+    /// Reads an array of keywords from a fixed set.
     pub(super) fn words<T: Copy + Ord>(
         &mut self,
         section: &Section<'d>,
@@ -324,7 +327,7 @@ impl<'d> Reader<'d> {
         found.collect()
     }
 
-    /// A fault within a text, so many bytes behind its beginning.
+    /// Records an error at byte `offset` inside the string value of `key`.
     pub(super) fn fault_within(
         &mut self,
         (section, key): (&Section<'_>, &str),
@@ -337,7 +340,7 @@ impl<'d> Reader<'d> {
         self.fault(at, format!("{path} {message}"), suggestion);
     }
 
-    /// A name.
+    /// Reads an ID.
     pub(super) fn name<T: FromStr<Err = IdError>>(
         &mut self,
         section: &Section<'d>,
@@ -348,7 +351,7 @@ impl<'d> Reader<'d> {
         self.parse_name(&path, &text)
     }
 
-    /// A table's own key as a name.
+    /// Parses a table key as an ID.
     pub(super) fn key_name<T: FromStr<Err = IdError>>(
         &mut self,
         path: &Section<'_>,
@@ -357,7 +360,7 @@ impl<'d> Reader<'d> {
         self.parse_name(&path.path, key)
     }
 
-    /// A name that must be there.
+    /// Reads an ID, and records an error if the key is missing.
     pub(super) fn required_name<T: FromStr<Err = IdError>>(
         &mut self,
         section: &Section<'d>,
@@ -368,14 +371,14 @@ impl<'d> Reader<'d> {
             .flatten()
     }
 
-    /// A text that must be there.
+    /// Reads a string, and records an error if the key is missing.
     pub(super) fn required_text(&mut self, section: &Section<'d>, key: &str) -> Option<String> {
         self.require(section, key)
             .then(|| self.text(section, key))
             .flatten()
     }
 
-    /// A time that must be there, in milliseconds.
+    /// Reads a duration in milliseconds, and records an error if the key is missing.
     pub(super) fn required_duration(&mut self, section: &Section<'d>, key: &str) -> Option<u64> {
         self.require(section, key)
             .then(|| self.duration(section, key))
@@ -387,7 +390,7 @@ impl<'d> Reader<'d> {
         if !there {
             self.fault(
                 section.at,
-                format!("{} lacks \"{key}\"", section.path),
+                format!("{} is missing the required key \"{key}\"", section.path),
                 None,
             );
         }
@@ -408,10 +411,11 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Looks a key up and remembers where it stands.
+    /// Looks up a key and records its position.
     fn item(&mut self, section: &Section<'d>, key: &str) -> Option<&'d Item> {
         let item = section.table.get(key)?;
-        // A table stands where its name stands; a value where it begins itself.
+        // The position of a table is that of its name. The position of a value is where the value
+        // starts.
         let named = key_place(section, key);
         let at = if item.is_value() {
             start(item.span()).unwrap_or(named)
@@ -452,7 +456,7 @@ fn start(span: Option<std::ops::Range<usize>>) -> Option<usize> {
     span.map(|span| span.start)
 }
 
-/// Line and column of a byte offset, both from 1; the column counts characters.
+/// Converts a byte offset to a 1-based line and column. The column counts characters.
 pub(super) fn line_and_column(text: &str, at: usize) -> (u32, u32) {
     let at = (0..=at.min(text.len()))
         .rev()

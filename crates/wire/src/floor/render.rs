@@ -1,7 +1,7 @@
-//! A floor plan as canonical TOML.
-//! Promise: equal plans give equal texts; every value is written, defaults too, so that the
-//! text means the same when a default changes.
-//! Not here: comments, which are the author's and live in the author's file.
+//! Renders a routing configuration as canonical TOML.
+//!
+//! Equal configurations render to identical text. Default values are written out, so the text keeps
+//! its meaning if a default changes. Comments from the original file are not preserved.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -19,10 +19,10 @@ use super::words::{
     WRAP_UP, word_of,
 };
 
-/// The header of a row of the intake table, of which there are several without names.
+/// The section name of intake rules, which form an array of unnamed tables.
 pub(super) const INTAKE: &str = "intake";
 
-/// The plan as the text of a `floor.toml`.
+/// Renders a routing configuration as the text of a `routing.toml` file.
 pub fn render(plan: &FloorPlan) -> String {
     let mut text = String::new();
     sections(plan)
@@ -31,7 +31,7 @@ pub fn render(plan: &FloorPlan) -> String {
     text
 }
 
-/// The plan as the sections of its text, in order.
+/// Returns the sections of the rendered configuration, in file order.
 pub(super) fn sections(plan: &FloorPlan) -> Vec<Section> {
     let mut page = Page(vec![Page::begin("", "")]);
     page.text("tenant", plan.tenant.as_str());
@@ -54,7 +54,7 @@ pub(super) fn sections(plan: &FloorPlan) -> Vec<Section> {
         channel(&mut page, plan);
     }
     for (id, account) in &plan.accounts {
-        page.header("account", id.as_str());
+        page.header("channel_account", id.as_str());
         page.text("channel", account.channel.as_str());
         page.text("site", account.site.as_str());
         page.text("queue", account.queue.as_str());
@@ -95,9 +95,9 @@ pub(super) fn sections(plan: &FloorPlan) -> Vec<Section> {
 fn policy(page: &mut Page, policy: &FloorPolicy) {
     page.header("policy", "");
     page.time("heartbeat", policy.heartbeat_ms);
-    page.time("suspect", policy.suspect_ms);
-    page.time("lost", policy.lost_ms);
-    page.time("lost_site_down", policy.lost_site_down_ms);
+    page.time("agent_suspect_timeout", policy.suspect_ms);
+    page.time("agent_lost_timeout", policy.lost_ms);
+    page.time("agent_lost_site_down_timeout", policy.lost_site_down_ms);
     page.plain("customer_commands_max", policy.customer_commands_max);
     page.time("customer_window", policy.customer_window_ms);
     page.plain("expiry_spike_min", policy.expiry_spike_min);
@@ -106,7 +106,7 @@ fn policy(page: &mut Page, policy: &FloorPolicy) {
         &share_text(policy.expiry_spike_permille),
     );
     page.time("failback", policy.failback_ms);
-    page.time("ramp", policy.ramp_ms);
+    page.time("login_ramp_up", policy.ramp_ms);
 }
 
 fn labels<K: Display>(page: &mut Page, section: &'static str, labels: &BTreeMap<K, String>) {
@@ -125,8 +125,8 @@ fn channel(page: &mut Page, channel: &ChannelPlan) {
         page.plain("count_max", count);
     }
     page.plain("exclusive", channel.exclusive);
-    page.time("gone", channel.gone_ms);
-    page.time("gone_our_fault", channel.gone_our_fault_ms);
+    page.time("abandon_timeout", channel.gone_ms);
+    page.time("abandon_timeout_outage", channel.gone_our_fault_ms);
     page.time("short_abandon", channel.short_abandon_ms);
 }
 
@@ -152,7 +152,7 @@ fn rule(page: &mut Page, rule: &IntakeRule) {
             let intents = words.intents.iter().map(IntentId::as_str);
             page.plain("intents", texts(intents));
         }
-        page.text("sure", &share_text(words.sure_permille.into()));
+        page.text("min_confidence", &share_text(words.sure_permille.into()));
         if !words.attributes.is_empty() {
             let known = words.attributes.iter();
             page.inline(
@@ -170,7 +170,7 @@ fn rule(page: &mut Page, rule: &IntakeRule) {
     page.text("queue", rule.queue.as_str());
     page.time("boost", rule.boost_ms);
     if let Some(urgency) = &rule.urgency {
-        page.text("urgency", word_of(URGENCY, urgency));
+        page.text("priority", word_of(URGENCY, urgency));
     }
 }
 
@@ -197,9 +197,9 @@ fn queue(page: &mut Page, queue: &QueuePlan) {
     eligible::render(page, &queue.requires);
     if !queue.widen.is_empty() {
         let steps = eligible::render_steps(&queue.requires, &queue.widen);
-        page.plain("widen", steps);
+        page.plain("overflow", steps);
     }
-    page.text("urgency", word_of(URGENCY, &queue.urgency));
+    page.text("priority", word_of(URGENCY, &queue.urgency));
     page.text("strategy", word_of(STRATEGY, &queue.strategy));
     if queue.weights != Weights::default() {
         let weights = &queue.weights;
@@ -210,7 +210,7 @@ fn queue(page: &mut Page, queue: &QueuePlan) {
         ];
         page.times("weights", weights);
     }
-    page.plain("offer_to", queue.offer_to);
+    page.plain("simultaneous_offers", queue.offer_to);
     page.plain("waiting_max", queue.waiting_max);
     page.plain("paused", queue.paused);
     if let Some(hours) = &queue.hours {
@@ -253,19 +253,19 @@ fn queue(page: &mut Page, queue: &QueuePlan) {
         ("greeting", &queue.texts.greeting),
         ("full", &queue.texts.full),
         ("paused", &queue.texts.paused),
-        ("nobody_staffed", &queue.texts.nobody_staffed),
+        ("no_agents", &queue.texts.nobody_staffed),
         ("closed", &queue.texts.closed),
     ] {
         page.dotted(format!("texts.{key}"), text);
     }
 }
 
-/// What it costs to be served by other sites.
+/// Renders the queue's costs for using agents at other sites.
 fn elsewhere(page: &mut Page, queue: &QueuePlan) {
-    page.time("elsewhere", queue.elsewhere_ms);
+    page.time("local_wait", queue.elsewhere_ms);
     if !queue.elsewhere_at_ms.is_empty() {
         let costs = queue.elsewhere_at_ms.iter();
-        page.times("elsewhere_at", costs.map(|(site, ms)| (site, *ms)));
+        page.times("local_wait_by_site", costs.map(|(site, ms)| (site, *ms)));
     }
     if !queue.costs.is_empty() {
         let rows = queue.costs.iter().map(|cost| {
@@ -278,17 +278,17 @@ fn elsewhere(page: &mut Page, queue: &QueuePlan) {
 }
 
 fn timers(page: &mut Page, timers: &Timers) {
-    page.plain("timers.misses_max", timers.misses_max);
+    page.plain("timers.max_missed_offers", timers.misses_max);
     for (key, ms) in [
         ("offer", timers.offer_ms),
-        ("back_off", timers.back_off_ms),
-        ("back_off_max", timers.back_off_ms_max),
+        ("missed_offer_backoff", timers.back_off_ms),
+        ("missed_offer_backoff_max", timers.back_off_ms_max),
         ("first_reply_warn", timers.first_reply_warn_ms),
         ("first_reply_reclaim", timers.first_reply_reclaim_ms),
-        ("silent_warn", timers.silent_warn_ms),
-        ("silent_hold", timers.silent_hold_ms),
+        ("customer_idle_warning", timers.silent_warn_ms),
+        ("customer_idle_hold", timers.silent_hold_ms),
         ("agent_lost", timers.agent_lost_ms),
-        ("prefer", timers.prefer_ms),
+        ("preferred_agent_wait", timers.prefer_ms),
         ("wrap_up", timers.wrap_up_ms),
         ("hold_close", timers.hold_close_ms),
     ] {
@@ -334,23 +334,23 @@ fn agent(page: &mut Page, agent: &AgentPlan) {
     }
 }
 
-/// A list of texts in its TOML form.
+/// Renders a TOML array of strings.
 pub(super) fn texts(texts: impl Iterator<Item = impl AsRef<str>>) -> String {
     let texts: Vec<String> = texts.map(|text| quoted(text.as_ref())).collect();
     format!("[{}]", texts.join(", "))
 }
 
-/// A value as the text has it.
+/// A value in TOML syntax.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
-    /// A text, a number or a truth, in its TOML form.
+    /// A string, number, boolean or array.
     Plain(String),
-    /// An inline table, its keys and values in their TOML form.
+    /// An inline table, with its keys and values in TOML syntax.
     Inline(Vec<(String, String)>),
 }
 
 impl Value {
-    /// An inline table.
+    /// Creates an inline table, quoting keys where necessary.
     pub(super) fn table<V: Display>(values: impl IntoIterator<Item = (String, V)>) -> Self {
         let values = values.into_iter();
         let values = values.map(|(key, value)| (bare_or_quoted(&key), value.to_string()));
@@ -358,18 +358,18 @@ impl Value {
     }
 }
 
-/// A header with the keys below it.
+/// A table header and its key-value pairs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Section {
-    /// The first word of the header; empty for the keys before the first one.
+    /// The section type, such as `queue`. Empty for top-level keys.
     pub(super) kind: &'static str,
-    /// The second word: which queue, which agent; empty where there is none.
+    /// The section's name, such as a queue or agent ID. Empty if it has none.
     pub(super) name: String,
-    /// Keys in their TOML form, in order.
+    /// The key-value pairs in file order, with keys in TOML syntax.
     pub(super) pairs: Vec<(String, Value)>,
 }
 
-/// The sections so far; the keys before the first header are the first one.
+/// Accumulates rendered sections. The first section holds the top-level keys.
 pub(super) struct Page(Vec<Section>);
 
 impl Page {
@@ -393,7 +393,7 @@ impl Page {
         self.text(key, &duration_text(ms));
     }
 
-    /// A table of names with a time each.
+    /// Adds an inline table that maps names to durations.
     fn times<N: Display>(&mut self, key: &str, times: impl IntoIterator<Item = (N, u64)>) {
         let times = times.into_iter();
         self.inline(
@@ -402,7 +402,7 @@ impl Page {
         );
     }
 
-    /// A text under a dotted key.
+    /// Adds a string under a dotted key.
     fn dotted(&mut self, key: String, text: &str) {
         self.pair(key, Value::Plain(quoted(text)));
     }
@@ -459,7 +459,7 @@ fn bare_or_quoted(key: &str) -> String {
     }
 }
 
-/// A basic string: quotes, backslashes and control characters escaped.
+/// Renders a TOML basic string, escaping quotes, backslashes and control characters.
 pub(super) fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
@@ -470,7 +470,7 @@ pub(super) fn quoted(text: &str) -> String {
             '\n' => quoted.push_str("\\n"),
             letter if letter.is_control() => {
                 write!(quoted, "\\U{:08X}", u32::from(letter))
-                    .expect("writing to a String does not fail");
+                    .expect("writing to a String cannot fail");
             }
             letter => quoted.push(letter),
         }

@@ -1,6 +1,7 @@
-//! The sections of `floor.toml` but for queues.
-//! Promise: absent keys take the domain's defaults; a fault in one section hides none of another.
-//! Not here: queues (`queues`), the way back (`render`).
+//! Parses all sections of `routing.toml` except queues, which are in `queues`.
+//!
+//! Omitted keys take their default values. An error in one section does not hide errors in another.
+//! The reverse conversion is in `render`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -16,15 +17,15 @@ use super::queues;
 use super::reader::{Reader, Section};
 use super::words::{ATTRIBUTE_TYPE, URGENCY};
 
-/// The capacity of an agent when the file names none, in units.
+/// The default capacity of an agent, in capacity units.
 pub(super) const CAPACITY: u32 = 100;
-/// The tenant when the file names none.
+/// The default tenant.
 pub(super) const TENANT: &str = "default";
 
-/// So many earlier conversations of a customer are looked at.
+/// Maximum number of a customer's previous conversations that an intake rule can count.
 const RECENT_MAX: u32 = 8;
 
-/// What a plan may have, in the order of its text.
+/// The valid top-level keys and section types, in rendering order.
 pub(super) const SECTIONS: &[&str] = &[
     "tenant",
     "policy",
@@ -32,7 +33,7 @@ pub(super) const SECTIONS: &[&str] = &[
     "skill",
     "language",
     "channel",
-    "account",
+    "channel_account",
     "attribute",
     "intent",
     "intake",
@@ -51,7 +52,7 @@ pub(super) fn plan<'d>(reader: &mut Reader<'d>, root: &Section<'d>) -> Option<Fl
     let skills = labels(reader, root, "skill");
     let languages = labels(reader, root, "language");
     let channels = records(reader, (root, "channel"), channel);
-    let accounts = records(reader, (root, "account"), account);
+    let accounts = records(reader, (root, "channel_account"), account);
     let attributes = records(reader, (root, "attribute"), attribute);
     let intents = records(reader, (root, "intent"), |reader, table| {
         reader.only(table, &["phrases"]);
@@ -82,7 +83,7 @@ pub(super) fn plan<'d>(reader: &mut Reader<'d>, root: &Section<'d>) -> Option<Fl
     })
 }
 
-/// The named tables of one section; those with a fault are left out.
+/// Parses all named tables of one section type. Tables that cannot be parsed are omitted.
 fn records<'d, K: FromStr<Err = IdError> + Ord, V>(
     reader: &mut Reader<'d>,
     (root, key): (&Section<'d>, &str),
@@ -99,7 +100,7 @@ fn records<'d, K: FromStr<Err = IdError> + Ord, V>(
     found
 }
 
-/// A table of names with a text each.
+/// Parses a table that maps IDs to display strings.
 fn labels<'d, K: FromStr<Err = IdError> + Ord>(
     reader: &mut Reader<'d>,
     root: &Section<'d>,
@@ -108,7 +109,7 @@ fn labels<'d, K: FromStr<Err = IdError> + Ord>(
     values(reader, (root, key), Reader::text)
 }
 
-/// A table of names with a level each.
+/// Parses a table that maps IDs to proficiency levels.
 pub(super) fn levels<'d, K: FromStr<Err = IdError> + Ord>(
     reader: &mut Reader<'d>,
     section: &Section<'d>,
@@ -119,7 +120,7 @@ pub(super) fn levels<'d, K: FromStr<Err = IdError> + Ord>(
     })
 }
 
-/// A table of names with a time each, in milliseconds.
+/// Parses a table that maps IDs to durations, in milliseconds.
 pub(super) fn durations<'d, K: FromStr<Err = IdError> + Ord>(
     reader: &mut Reader<'d>,
     section: &Section<'d>,
@@ -156,15 +157,15 @@ fn policy<'d>(reader: &mut Reader<'d>, root: &Section<'d>) -> FloorPolicy {
         &table,
         &[
             "heartbeat",
-            "suspect",
-            "lost",
-            "lost_site_down",
+            "agent_suspect_timeout",
+            "agent_lost_timeout",
+            "agent_lost_site_down_timeout",
             "customer_commands_max",
             "customer_window",
             "expiry_spike_min",
             "expiry_spike_share",
             "failback",
-            "ramp",
+            "login_ramp_up",
         ],
     );
     FloorPolicy {
@@ -172,11 +173,11 @@ fn policy<'d>(reader: &mut Reader<'d>, root: &Section<'d>) -> FloorPolicy {
             .duration(&table, "heartbeat")
             .unwrap_or(usual.heartbeat_ms),
         suspect_ms: reader
-            .duration(&table, "suspect")
+            .duration(&table, "agent_suspect_timeout")
             .unwrap_or(usual.suspect_ms),
-        lost_ms: reader.duration(&table, "lost").unwrap_or(usual.lost_ms),
+        lost_ms: reader.duration(&table, "agent_lost_timeout").unwrap_or(usual.lost_ms),
         lost_site_down_ms: reader
-            .duration(&table, "lost_site_down")
+            .duration(&table, "agent_lost_site_down_timeout")
             .unwrap_or(usual.lost_site_down_ms),
         customer_commands_max: reader
             .number(&table, "customer_commands_max")
@@ -193,7 +194,7 @@ fn policy<'d>(reader: &mut Reader<'d>, root: &Section<'d>) -> FloorPolicy {
         failback_ms: reader
             .duration(&table, "failback")
             .unwrap_or(usual.failback_ms),
-        ramp_ms: reader.duration(&table, "ramp").unwrap_or(usual.ramp_ms),
+        ramp_ms: reader.duration(&table, "login_ramp_up").unwrap_or(usual.ramp_ms),
     }
 }
 
@@ -222,7 +223,7 @@ fn hours<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<HoursPlan> 
     })
 }
 
-/// What the table leaves out follows the channel's name.
+/// Parses a channel. The defaults for omitted keys depend on the channel's name.
 fn channel<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<ChannelPlan> {
     reader.only(
         table,
@@ -230,8 +231,8 @@ fn channel<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<ChannelPl
             "cost",
             "count_max",
             "exclusive",
-            "gone",
-            "gone_our_fault",
+            "abandon_timeout",
+            "abandon_timeout_outage",
             "short_abandon",
         ],
     );
@@ -240,9 +241,9 @@ fn channel<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<ChannelPl
         cost: reader.number(table, "cost").unwrap_or(usual.cost),
         count_max: reader.number(table, "count_max").or(usual.count_max),
         exclusive: reader.flag(table, "exclusive").unwrap_or(usual.exclusive),
-        gone_ms: reader.duration(table, "gone").unwrap_or(usual.gone_ms),
+        gone_ms: reader.duration(table, "abandon_timeout").unwrap_or(usual.gone_ms),
         gone_our_fault_ms: reader
-            .duration(table, "gone_our_fault")
+            .duration(table, "abandon_timeout_outage")
             .unwrap_or(usual.gone_our_fault_ms),
         short_abandon_ms: reader
             .duration(table, "short_abandon")
@@ -266,13 +267,13 @@ fn account<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<AccountPl
     })
 }
 
-/// The values that it may have, or the type of them all.
+/// Parses a customer attribute declaration, which has either a list of allowed values or a type.
 fn attribute<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<AttributePlan> {
     reader.only(table, &["values", "type"]);
     let written = reader.keys(table);
     let has = |key: &str| written.iter().any(|known| known == key);
     if has("values") == has("type") {
-        let message = "or a type must say what it may be, one of the two".to_owned();
+        let message = "or type is required, but not both".to_owned();
         reader.fault_within((table, "values"), 0, message, None);
     }
     let values = reader.texts(table, "values").map(AttributePlan::Listed);
@@ -290,13 +291,13 @@ fn rule<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<IntakeRule> 
             "keywords",
             "pattern",
             "intents",
-            "sure",
+            "min_confidence",
             "attributes",
             "when",
             "recent",
             "queue",
             "boost",
-            "urgency",
+            "priority",
         ],
     );
     let queue = reader.required_name(table, "queue");
@@ -312,11 +313,12 @@ fn rule<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<IntakeRule> 
         topic,
         queue: queue?,
         boost_ms,
-        urgency: reader.word(table, "urgency", URGENCY),
+        urgency: reader.word(table, "priority", URGENCY),
     })
 }
 
-/// What a row asks of the first message and of the customer, if it asks anything.
+/// Parses an intake rule's criteria for the first message and the customer. Returns `None` if it
+/// has none.
 fn words<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<WordRule> {
     let intents: Option<BTreeSet<IntentId>> = reader.names(table, "intents");
     let keywords = reader.texts(table, "keywords");
@@ -325,10 +327,10 @@ fn words<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<WordRule> {
         ("intents", intents.as_ref().is_some_and(BTreeSet::is_empty)),
     ];
     for (key, _) in is_empty.into_iter().filter(|(_, is_empty)| *is_empty) {
-        let message = "is empty: remove the key, or the row if it is to do nothing".to_owned();
+        let message = "is empty: remove the key, or remove the rule if it should never match".to_owned();
         reader.fault_within((table, key), 0, message, None);
     }
-    let sure = reader.share(table, "sure");
+    let sure = reader.share(table, "min_confidence");
     let usual = WordRule::default();
     let words = WordRule {
         keywords: keywords.unwrap_or_default(),
@@ -341,7 +343,7 @@ fn words<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<WordRule> {
         condition: compiled(reader, (table, "when")),
         recent: recent(reader, table),
     };
-    // How sure it must be asks nothing by itself.
+    // `min_confidence` on its own is not a criterion.
     let nothing = WordRule {
         sure_permille: words.sure_permille,
         ..usual
@@ -349,7 +351,7 @@ fn words<'d>(reader: &mut Reader<'d>, table: &Section<'d>) -> Option<WordRule> {
     (words != nothing).then_some(words)
 }
 
-/// What must be known, each with the values that fit.
+/// Parses the customer attributes that a rule requires, each with its accepted values.
 fn attributes<'d>(reader: &mut Reader<'d>, row: &Section<'d>) -> BTreeMap<String, Vec<String>> {
     let mut found = BTreeMap::new();
     let Some(table) = reader.table(row, "attributes") else {
@@ -360,7 +362,7 @@ fn attributes<'d>(reader: &mut Reader<'d>, row: &Section<'d>) -> BTreeMap<String
             continue;
         };
         if values.is_empty() {
-            let message = "is empty, so that nobody fits: name a value, or remove it".to_owned();
+            let message = "is empty and can never match: add a value or remove the key".to_owned();
             reader.fault_within((&table, &name), 0, message, None);
         }
         found.insert(name, values);
@@ -373,7 +375,7 @@ fn recent<'d>(reader: &mut Reader<'d>, row: &Section<'d>) -> Option<Recent> {
     reader.only(&table, &["count", "within", "topic"]);
     let count_min = reader.number(&table, "count").unwrap_or(1);
     if !(1..=RECENT_MAX).contains(&count_min) {
-        let message = format!("is {count_min}, write 1 to {RECENT_MAX}");
+        let message = format!("is {count_min}, expected 1 to {RECENT_MAX}");
         reader.fault_within((&table, "count"), 0, message, None);
     }
     Some(Recent {

@@ -1,8 +1,7 @@
-//! Times and shares as people write them.
-//! Promise: what is written is read back as the same number.
-//! Not here: which keys hold them.
+//! Parses and formats the durations and percentages in `routing.toml`. Formatted values parse back
+//! to the same number.
 
-/// Units of time with their milliseconds, longest first.
+/// The duration units and their lengths in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -11,7 +10,8 @@ const UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-/// Reads `"20s"` as milliseconds: digits, then one unit of ms, s, m, h, d.
+/// Parses a duration such as `"20s"` into milliseconds. The format is digits followed by one unit:
+/// `ms`, `s`, `m`, `h` or `d`.
 pub(super) fn parse_duration(text: &str) -> Option<u64> {
     let digits = text.find(|letter: char| !letter.is_ascii_digit())?;
     let (number, unit) = text.split_at(digits);
@@ -19,7 +19,7 @@ pub(super) fn parse_duration(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(*unit_ms)
 }
 
-/// Writes milliseconds in the longest unit of which they are a whole number.
+/// Formats milliseconds using the largest unit that divides them evenly.
 pub fn duration_text(ms: u64) -> String {
     let whole = UNITS
         .iter()
@@ -28,7 +28,7 @@ pub fn duration_text(ms: u64) -> String {
     format!("{}{unit}", ms / unit_ms)
 }
 
-/// Reads `"80%"` or `"82.5%"` as thousandths.
+/// Parses a percentage such as `"80%"` or `"82.5%"` into thousandths.
 pub(super) fn parse_share(text: &str) -> Option<u32> {
     let number = text.strip_suffix('%')?;
     let (whole, tenth) = number.split_once('.').unwrap_or((number, "0"));
@@ -43,7 +43,7 @@ pub(super) fn parse_share(text: &str) -> Option<u32> {
         .checked_add(tenth.parse().ok()?)
 }
 
-/// Writes thousandths as a share in percent.
+/// Formats thousandths as a percentage.
 pub(super) fn share_text(permille: u32) -> String {
     match permille % 10 {
         0 => format!("{}%", permille / 10),
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_with_one_unit_and_nothing_else() {
+    fn duration_requires_digits_and_exactly_one_unit() {
         for (text, ms) in [
             ("20s", 20_000),
             ("10m", 600_000),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_written_in_the_longest_whole_unit() {
+    fn duration_is_formatted_in_largest_exact_unit() {
         for (ms, text) in [
             (0, "0s"),
             (1, "1ms"),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_read_in_percent_with_one_decimal_at_most() {
+    fn percentage_allows_at_most_one_decimal() {
         assert_eq!(
             (parse_share("80%"), parse_share("82.5%")),
             (Some(800), Some(825))

@@ -1,6 +1,6 @@
-//! The words of `floor.toml` for choices, and their values.
-//! Promise: one table for both directions, so that they cannot differ.
-//! Not here: what a choice does (`domain`).
+//! The keywords for enum values in `routing.toml`.
+//!
+//! The parser and the renderer share these tables, so they cannot disagree.
 
 use domain::plan::{
     AttributeType, OnAgentLost, ServiceLevelDefinition, StickyIf, Strategy, Urgency, WhenIsolated,
@@ -42,7 +42,7 @@ pub(super) const ON_AGENT_LOST: &[(&str, OnAgentLost)] = &[
 
 pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] = &[
     ("refuse", WhenIsolated::Refuse),
-    ("store", WhenIsolated::Store),
+    ("spool", WhenIsolated::Store),
 ];
 
 pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
@@ -55,29 +55,29 @@ pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
 
 pub(super) const DEFINITION: &[(&str, ServiceLevelDefinition)] = &[
     (
-        "abandoned-in-count",
+        "early-abandons-positive",
         ServiceLevelDefinition::AbandonedInCount,
     ),
     ("answered-only", ServiceLevelDefinition::AnsweredOnly),
     (
-        "all-abandoned-against",
+        "all-abandons-negative",
         ServiceLevelDefinition::AllAbandonedAgainst,
     ),
     (
-        "late-abandoned-against",
+        "late-abandons-negative",
         ServiceLevelDefinition::LateAbandonedAgainst,
     ),
     (
-        "short-abandoned-for",
+        "short-abandons-positive",
         ServiceLevelDefinition::ShortAbandonedFor,
     ),
     (
-        "short-abandoned-out",
+        "short-abandons-excluded",
         ServiceLevelDefinition::ShortAbandonedOut,
     ),
 ];
 
-/// The word of a value.
+/// Returns the keyword for `value`.
 pub(super) fn word_of<T: PartialEq>(words: &[(&'static str, T)], value: &T) -> &'static str {
     words
         .iter()

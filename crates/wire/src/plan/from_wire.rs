@@ -1,6 +1,7 @@
-//! From the stored floor plan to the domain's.
-//! Promise: every name is checked, no key comes twice; meaning is not judged here.
-//! Not here: the way there (`to_wire`).
+//! Decodes a routing configuration from its protobuf form.
+//!
+//! Decoding rejects malformed IDs and duplicate keys, but does not validate the configuration as a
+//! whole. The reverse conversion is in `to_wire`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -24,11 +25,11 @@ type Read<T> = Result<T, WireError>;
 pub(crate) fn plan(stored: &pb::FloorPlan) -> Read<FloorPlan> {
     check_plan_format(stored)?;
     Ok(FloorPlan {
-        tenant: name(&stored.tenant, "plan.tenant")?,
-        sites: table("plan.sites", &stored.sites, |row| {
+        tenant: name(&stored.tenant, "config.tenant")?,
+        sites: table("config.sites", &stored.sites, |row| {
             let (display_name, time_zone) = (row.display_name.clone(), row.time_zone.clone());
             Ok((
-                name(&row.id, "plan.sites")?,
+                name(&row.id, "config.sites")?,
                 SitePlan {
                     display_name,
                     time_zone,
@@ -37,40 +38,40 @@ pub(crate) fn plan(stored: &pb::FloorPlan) -> Read<FloorPlan> {
                 },
             ))
         })?,
-        skills: table("plan.skills", &stored.skills, |row| {
-            Ok((name(&row.id, "plan.skills")?, row.text.clone()))
+        skills: table("config.skills", &stored.skills, |row| {
+            Ok((name(&row.id, "config.skills")?, row.text.clone()))
         })?,
-        languages: table("plan.languages", &stored.languages, |row| {
-            Ok((name(&row.id, "plan.languages")?, row.text.clone()))
+        languages: table("config.languages", &stored.languages, |row| {
+            Ok((name(&row.id, "config.languages")?, row.text.clone()))
         })?,
-        channels: table("plan.channels", &stored.channels, |row| {
-            Ok((name(&row.id, "plan.channels")?, channel(row)))
+        channels: table("config.channels", &stored.channels, |row| {
+            Ok((name(&row.id, "config.channels")?, channel(row)))
         })?,
-        accounts: table("plan.accounts", &stored.accounts, |row| {
-            Ok((name(&row.id, "plan.accounts")?, account(row)?))
+        accounts: table("config.accounts", &stored.accounts, |row| {
+            Ok((name(&row.id, "config.accounts")?, account(row)?))
         })?,
-        attributes: table("plan.attributes", &stored.attributes, |row| {
-            Ok((name(&row.id, "plan.attributes")?, attribute(row)?))
+        attributes: table("config.attributes", &stored.attributes, |row| {
+            Ok((name(&row.id, "config.attributes")?, attribute(row)?))
         })?,
         intake: stored.intake.iter().map(rule).collect::<Read<_>>()?,
-        intents: table("plan.intents", &stored.intents, |row| {
-            Ok((name(&row.id, "plan.intents")?, row.phrases.clone()))
+        intents: table("config.intents", &stored.intents, |row| {
+            Ok((name(&row.id, "config.intents")?, row.phrases.clone()))
         })?,
-        hours: table("plan.hours", &stored.hours, |row| {
+        hours: table("config.hours", &stored.hours, |row| {
             let (time_zone, open) = (row.time_zone.clone(), row.open.clone());
-            Ok((name(&row.id, "plan.hours")?, HoursPlan { time_zone, open }))
+            Ok((name(&row.id, "config.hours")?, HoursPlan { time_zone, open }))
         })?,
-        queues: table("plan.queues", &stored.queues, |row| {
-            Ok((name(&row.id, "plan.queues")?, queue(row)?))
+        queues: table("config.queues", &stored.queues, |row| {
+            Ok((name(&row.id, "config.queues")?, queue(row)?))
         })?,
-        agents: table("plan.agents", &stored.agents, |row| {
-            Ok((name(&row.id, "plan.agents")?, agent(row)?))
+        agents: table("config.agents", &stored.agents, |row| {
+            Ok((name(&row.id, "config.agents")?, agent(row)?))
         })?,
-        policy: policy(need(stored.policy.as_ref(), "plan.policy")?),
+        policy: policy(need(stored.policy.as_ref(), "config.policy")?),
     })
 }
 
-/// Reads a table; a key that comes twice is refused.
+/// Decodes repeated rows into a map, rejecting duplicate keys.
 fn table<R, K: Ord + Display, V>(
     field: &'static str,
     rows: &[R],
@@ -134,7 +135,7 @@ fn rule(stored: &pb::IntakeRule) -> Read<IntakeRule> {
 }
 
 fn words(stored: &pb::WordRule) -> Read<Box<WordRule>> {
-    let (field, value) = ("intake.sure", stored.sure_permille.into());
+    let (field, value) = ("intake.min_confidence", stored.sure_permille.into());
     let sure = u16::try_from(stored.sure_permille);
     let intents = stored.intents.iter();
     let condition = stored.when.as_ref().map(|source| {
@@ -250,7 +251,7 @@ fn weights(stored: Option<&pb::Weights>) -> Weights {
 }
 
 fn site_cost(stored: &pb::SiteCost) -> Read<(SiteId, u64)> {
-    Ok((name(&stored.site, "queue.elsewhere_at.site")?, stored.ms))
+    Ok((name(&stored.site, "queue.local_wait_by_site.site")?, stored.ms))
 }
 
 fn agent_cost(stored: &pb::AgentCost) -> Read<AgentCost> {
@@ -287,7 +288,7 @@ pub(crate) fn queue(stored: &pb::QueuePlan) -> Read<QueuePlan> {
             .map(site_cost)
             .collect::<Read<_>>()?,
         costs: stored.costs.iter().map(agent_cost).collect::<Read<_>>()?,
-        offer_to: small(stored.offer_to.max(1), "queue.offer_to")?,
+        offer_to: small(stored.offer_to.max(1), "queue.simultaneous_offers")?,
         texts: QueueTexts {
             greeting: texts.greeting.as_str().into(),
             full: texts.full.as_str().into(),
@@ -303,11 +304,11 @@ pub(crate) fn urgency(stored: i32) -> Read<Urgency> {
         Ok(pb::Urgency::Emergency) => Ok(Urgency::Emergency),
         Ok(pb::Urgency::Normal) => Ok(Urgency::Normal),
         Ok(pb::Urgency::Background) => Ok(Urgency::Background),
-        Ok(pb::Urgency::Unspecified) | Err(_) => Err(bad_enum("urgency", stored)),
+        Ok(pb::Urgency::Unspecified) | Err(_) => Err(bad_enum("priority", stored)),
     }
 }
 
-/// A class that may be left to the queue.
+/// Decodes an optional priority class. `None` means that the queue's priority applies.
 pub(crate) fn maybe_urgency(stored: i32) -> Read<Option<Urgency>> {
     match stored {
         0 => Ok(None),

@@ -1,4 +1,4 @@
-//! Claims about the stored form of the floor plan.
+//! Tests for the binary form of the routing configuration.
 
 use domain::control::PlanProblem;
 use proptest::prelude::*;
@@ -11,12 +11,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_plan_comes_back_as_it_was(plan in plans()) {
+    fn routing_config_round_trips(plan in plans()) {
         prop_assert_eq!(decode_plan(&encode_plan(&plan)), Ok(plan));
     }
 
     #[test]
-    fn a_damaged_plan_never_panics(plan in plans(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
+    fn decoding_corrupt_config_does_not_panic(plan in plans(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
         let mut bytes = encode_plan(&plan);
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
@@ -26,8 +26,8 @@ proptest! {
 }
 
 #[test]
-fn a_plan_of_a_newer_format_is_refused() {
-    // Field 1, varint 2.
+fn newer_config_format_is_rejected() {
+    // Field 1 (the format version) with the varint value 2.
     assert_eq!(
         decode_plan(&[8, 2]),
         Err(WireError::NewerFormat { found: 2, known: 1 })
@@ -36,7 +36,7 @@ fn a_plan_of_a_newer_format_is_refused() {
 }
 
 #[test]
-fn a_plan_larger_than_one_mebibyte_is_a_fault() {
+fn config_larger_than_one_mebibyte_is_invalid() {
     let mut plan = empty_plan();
     for n in 0..300 {
         plan.skills.insert(

@@ -1,6 +1,6 @@
-//! From the domain's floor plan to the stored one.
-//! Promise: tables are written in order of their keys.
-//! Not here: the way back (`from_wire`).
+//! Encodes a routing configuration into its protobuf form.
+//!
+//! Maps are written in key order. The reverse conversion is in `from_wire`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,6 +1,5 @@
-//! Made-up claims on agents of other cells, with what they went by.
-//! Promise: each optional field is drawn.
-//! Not here: everything else that is stored (`samples`).
+//! Proptest strategies for remote agent requests and the cell choices behind them. They generate
+//! every optional field.
 
 use domain::cell::across::{Needs, Place, Who};
 use domain::cell::choice::{Ahead, Choice, Sight, Wish};

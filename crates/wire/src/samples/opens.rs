@@ -1,6 +1,5 @@
-//! Made-up openings of conversations, with all that a leader adds to them.
-//! Promise: each optional field is drawn.
-//! Not here: everything else that is stored (`samples`).
+//! Proptest strategies for `Open` commands, including the fields that the leader adds. They
+//! generate every optional field.
 
 use domain::cell::command::{Command, Decided, Open, OutOfHours, Says, Sort};
 use domain::ids::{CellId, PlanVersion};
@@ -10,7 +9,7 @@ use proptest::prelude::*;
 
 use super::{bodies, conversations, instances, names, request_ids, texts};
 
-/// Openings, and the same once more for first words.
+/// Generates `Open` commands, and the reclassification commands that wrap them.
 pub(super) fn opening_commands() -> impl Strategy<Value = Command> {
     prop_oneof![
         opens().prop_map(Command::Open),

@@ -1,6 +1,7 @@
-//! Made-up floor plans.
-//! Promise: each optional field and each word is drawn; requirements are sorted.
-//! Not here: plans that make sense (`deploy/floor.toml`).
+//! Proptest strategies for routing configurations.
+//!
+//! They generate every optional field and every keyword, with requirements in sorted order. The
+//! configurations are not necessarily valid. `deploy/routing.toml` is a valid example.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ fn levels() -> impl Strategy<Value = Level> {
     any::<u8>().prop_map(Level)
 }
 
-/// Levels that a requirement can have: 0 is written as none.
+/// Generates nonzero levels, because level 0 means no requirement in TOML.
 fn needed() -> impl Strategy<Value = Level> {
     (1..=u8::MAX).prop_map(Level)
 }
@@ -38,7 +39,7 @@ fn conditions() -> impl Strategy<Value = Expression<AgentAttribute>> {
         "site in ['fra', \"iad\"] and not tags has \"a, b\"",
         "skill.\"two words\" >= 3 or language.zh == 5",
     ];
-    select(conditions.to_vec()).prop_map(|source| Expression::compile(source).expect("it compiles"))
+    select(conditions.to_vec()).prop_map(|source| Expression::compile(source).expect("the expression compiles"))
 }
 
 fn requirements() -> impl Strategy<Value = Vec<Requirement>> {
@@ -65,7 +66,7 @@ fn requirements() -> impl Strategy<Value = Vec<Requirement>> {
         })
 }
 
-/// When a step begins, and what it relaxes.
+/// An overflow step's delay, its triggers, and a number that selects the requirement to relax.
 type Step = (u64, Early, usize);
 
 fn early() -> impl Strategy<Value = Early> {
@@ -81,7 +82,7 @@ fn early() -> impl Strategy<Value = Early> {
     )
 }
 
-/// Steps that relax one thing each.
+/// Generates overflow steps that each relax one requirement.
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec((milliseconds(), early(), any::<usize>()), 0..4)
 }
@@ -96,7 +97,7 @@ fn widened(first: &[Requirement], steps: Vec<Step>) -> Vec<Widening> {
             }
             Requirement::Skill(..) | Requirement::Language(..) => drop(requires.remove(at)),
             Requirement::Sites(sites) if pick % 3 > 0 => {
-                sites.insert("further".parse().expect("a name"));
+                sites.insert("further".parse().expect("the site ID is valid"));
             }
             Requirement::Sites(_) => drop(requires.remove(at)),
             Requirement::Tier(tier) => *tier = tier.saturating_add(1),
@@ -152,7 +153,7 @@ fn service_levels() -> impl Strategy<Value = ServiceLevel> {
     )
 }
 
-/// Times that TOML, whose numbers have 63 bits, can hold too.
+/// Generates durations that fit in TOML's signed 64-bit integers.
 fn milliseconds() -> impl Strategy<Value = u64> {
     prop_oneof![
         0_u64..200_000,
@@ -304,7 +305,8 @@ fn attributes() -> impl Strategy<Value = AttributePlan> {
     ]
 }
 
-/// What a row asks of a message: something at least, else it would be read as nothing.
+/// Generates intake criteria with at least one keyword, because empty criteria would parse back as
+/// `None`.
 fn words() -> impl Strategy<Value = WordRule> {
     let intents = btree_set(names(), 0..3);
     let attributes = btree_map(texts(), vec(texts(), 1..3), 0..3);
@@ -322,13 +324,13 @@ fn words() -> impl Strategy<Value = WordRule> {
     )
 }
 
-/// What a row asks of a conversation.
+/// Generates `when` conditions for intake rules.
 fn asked() -> impl Strategy<Value = Expression<ContactAttribute>> {
     let conditions = [
         "language == \"en\" and not channel in ['voice', \"app\"]",
         "customer.\"two words\" has 'gold' or number.orders >= 3",
     ];
-    select(conditions.to_vec()).prop_map(|source| Expression::compile(source).expect("it compiles"))
+    select(conditions.to_vec()).prop_map(|source| Expression::compile(source).expect("the expression compiles"))
 }
 
 fn recent() -> impl Strategy<Value = Recent> {
@@ -408,7 +410,7 @@ pub(super) fn residencies() -> impl Strategy<Value = Residency> {
     btree_set(names(), 0..3).prop_map(Residency::at)
 }
 
-/// Plans that need not make sense, but whose requirements are sorted.
+/// Generates routing configurations that may be invalid but have sorted requirements.
 pub(crate) fn plans() -> impl Strategy<Value = FloorPlan> {
     let sites = btree_map(
         names(),
@@ -477,7 +479,7 @@ pub(crate) fn plans() -> impl Strategy<Value = FloorPlan> {
         )
 }
 
-/// A small plan, for states and entries that need one.
+/// Returns an empty routing configuration, for states and entries that need one.
 pub(crate) fn empty_plan() -> FloorPlan {
     FloorPlan {
         hours: BTreeMap::new(),

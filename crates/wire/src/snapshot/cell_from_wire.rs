@@ -1,6 +1,7 @@
-//! From the records of a cell's snapshot to its parts, conversations apart.
-//! Promise: head first, tail last with the right count; every field is checked.
-//! Not here: conversations (`conversation_from_wire`), the way there (`cell_to_wire`).
+//! Decodes the records of a cell snapshot. Conversation records are in `conversation_from_wire`.
+//!
+//! A snapshot must start with a head record and end with a tail record that has the correct record
+//! count. Every field is validated. The reverse conversion is in `cell_to_wire`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,15 +55,15 @@ pub(super) fn parts<C: AsRef<[u8]>>(chunks: &[C]) -> Read<Vec<Part>> {
     let mut parts = Vec::new();
     loop {
         match next()? {
-            None => return Err(not_whole("its end is missing")),
+            None => return Err(not_whole("the tail record is missing")),
             Some(Body::Tail(tail)) if tail.records == parts.len() as u64 => break,
-            Some(Body::Tail(_)) => return Err(not_whole("records are missing")),
+            Some(Body::Tail(_)) => return Err(not_whole("the record count does not match the tail record")),
             Some(record) => parts.push(part(&record)?),
         }
     }
     match next()? {
         None => Ok(parts),
-        Some(_) => Err(not_whole("it goes on after its end")),
+        Some(_) => Err(not_whole("there is data after the tail record")),
     }
 }
 
@@ -87,7 +88,7 @@ fn part(record: &Body) -> Read<Part> {
         }
         Body::Customer(stored) => Part::Customer(Arc::new(customer(stored)?)),
         Body::Conversation(stored) => Part::Conversation(Arc::new(conversation(stored)?)),
-        Body::Tail(_) => return Err(not_whole("it has two ends")),
+        Body::Tail(_) => return Err(not_whole("there is more than one tail record")),
     })
 }
 
@@ -157,14 +158,14 @@ fn bounds(stored: &[pb::KeptBound]) -> Read<BTreeMap<PlanVersion, BTreeMap<Accou
     let mut bounds = BTreeMap::<_, BTreeMap<_, _>>::new();
     for bound in stored {
         let of_plan = bounds.entry(PlanVersion(bound.plan)).or_default();
-        let account = name(&bound.account, "bounds.account")?;
+        let account = name(&bound.account, "retained_residency.account")?;
         of_plan.insert(account, residency(&bound.residency)?);
     }
     Ok(bounds)
 }
 
 fn queue(stored: &pb::QueueRecord) -> Read<QueueRecord> {
-    let plan = need(stored.plan.as_ref(), "queue.plan")?;
+    let plan = need(stored.plan.as_ref(), "queue.config")?;
     let mut totals = BTreeMap::new();
     for row in &stored.totals {
         totals.insert(name(&row.site, "totals.site")?, totals_of(row));
@@ -175,7 +176,7 @@ fn queue(stored: &pb::QueueRecord) -> Read<QueueRecord> {
         lapsed: second.lapsed,
     });
     Ok(QueueRecord {
-        name: name(&plan.id, "queue.plan.id")?,
+        name: name(&plan.id, "queue.config.id")?,
         plan: Arc::new(queue_from_wire(plan)?),
         retired: stored.retired,
         totals,
@@ -188,7 +189,7 @@ fn queue(stored: &pb::QueueRecord) -> Read<QueueRecord> {
         spike_since: stored.spike_since_ms.map(CellTime),
         steered: stored.steered.as_ref().map(steered).transpose()?,
         aside_from: stored.aside_from.as_ref().map(line_place).transpose()?,
-        widened: small(stored.widened, "queue.widened")?,
+        widened: small(stored.widened, "queue.overflow_level")?,
         requests: stored
             .requests
             .iter()
@@ -209,7 +210,7 @@ fn recent_slice(stored: &pb::RecentSlice) -> Read<RecentSlice> {
 fn steered(stored: &pb::Steered) -> Read<Box<Steered>> {
     Ok(Box::new(Steered {
         paused: stored.paused,
-        by: name(&stored.by, "steered.by")?,
+        by: name(&stored.by, "supervisor_override.by")?,
         why: stored.why.as_str().into(),
         at: CellTime(stored.at_ms),
         wall_ms: stored.wall_ms,
@@ -316,7 +317,7 @@ fn handled_minute(stored: &pb::HandledMinute) -> HandledMinute {
 
 fn set_by(stored: &pb::SetBy) -> Read<Box<SetBy>> {
     Ok(Box::new(SetBy {
-        staff: name(&stored.staff, "set_by.staff")?,
+        staff: name(&stored.staff, "status_override.supervisor")?,
         why: stored.why.as_str().into(),
         chosen: intent(stored.chosen.as_ref())?,
         next: match &stored.next {
@@ -350,7 +351,7 @@ pub(super) fn remembered(stored: &pb::Remembered) -> Read<Remembered> {
         Who::Customer(_) => Principal::Customer,
         Who::Agent(agent) => Principal::Agent(name(agent, "principal.agent")?),
         Who::Bot(_) => Principal::Bot,
-        Who::Staff(staff) => Principal::Staff(name(staff, "principal.staff")?),
+        Who::Staff(staff) => Principal::Staff(name(staff, "principal.supervisor")?),
         Who::Machine(_) => {
             return Err(WireError::BadValue {
                 field: "principal",
@@ -444,7 +445,7 @@ mod tests {
     use crate::snapshot::cell_to_wire;
 
     #[test]
-    fn what_an_outsourcer_has_handled_within_the_hour_is_stored() {
+    fn outsourcer_hourly_usage_round_trips() {
         let plan = crate::floor::parse(crate::floor::SAMPLE).unwrap();
         let (name, profile) = plan.agents.into_iter().next().unwrap();
         let mut record = Agent::new(name, Arc::new(profile));

@@ -1,6 +1,6 @@
-//! From a cell's parts to the records of its snapshot, conversations apart.
-//! Promise: every stored field is written.
-//! Not here: conversations (`conversation_to_wire`), the way back (`cell_from_wire`).
+//! Encodes a cell's state as snapshot records. Conversation records are in `conversation_to_wire`.
+//!
+//! Every persistent field is written. The reverse conversion is in `cell_from_wire`.
 
 use ::pb::store::v1::{self as pb, cell_record::Record as Body};
 use domain::cell::Part;

@@ -1,6 +1,6 @@
-//! Records laid end to end and cut into chunks, and back.
-//! Promise: a chunk has at most `CHUNK_BYTES_MAX` bytes; a record may lie across chunks.
-//! Not here: what a record holds.
+//! Splits a stream of length-prefixed records into chunks, and reads the records back.
+//!
+//! A chunk is at most `CHUNK_BYTES_MAX` bytes, and a record may span chunks.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use prost::Message;
 use super::CHUNK_BYTES_MAX;
 use crate::error::WireError;
 
-/// Lays records end to end, each after its length.
+/// Writes length-prefixed records and splits the output into chunks.
 #[derive(Default)]
 pub(super) struct ChunkWriter {
     pending: Vec<u8>,
@@ -18,7 +18,8 @@ pub(super) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// The next chunk: from `next` until it is full, with the tail after the last record.
+    /// Returns the next chunk, taking records from `next` until it is full. Appends the `tail`
+    /// record after the last one. Returns `None` when everything has been emitted.
     pub(super) fn next_chunk<R: Message>(
         &mut self,
         mut next: impl FnMut() -> Option<R>,
@@ -54,12 +55,12 @@ impl ChunkWriter {
     }
 }
 
-/// Reads the records of chunks one after another.
+/// Reads records sequentially from a list of chunks.
 pub(super) struct ChunkReader<'c, C> {
     chunks: &'c [C],
-    /// Bytes of the first chunk that have been read.
+    /// The read offset in the first chunk, in bytes.
     at: usize,
-    /// Bytes that have not been read yet.
+    /// The number of unread bytes across all chunks.
     left: usize,
 }
 
@@ -73,7 +74,7 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
         }
     }
 
-    /// The next record, or `None` at the end of the last chunk.
+    /// Returns the next record, or `None` at the end of the last chunk.
     pub(super) fn next<R: Message + Default>(&mut self) -> Result<Option<R>, WireError> {
         if self.left == 0 {
             return Ok(None);
@@ -83,7 +84,7 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
         Ok(Some(R::decode(bytes.as_ref())?))
     }
 
-    /// A record's length: a varint, which may itself lie across chunks.
+    /// Reads a record's varint length prefix, which may itself span chunks.
     fn length(&mut self) -> Result<usize, WireError> {
         let mut length = 0_u64;
         for shift in (0..63).step_by(7) {
@@ -94,13 +95,13 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
                     .map_err(|_| not_whole("a record's length is too large"));
             }
         }
-        Err(not_whole("a record's length does not end"))
+        Err(not_whole("a record's length prefix is not a valid varint"))
     }
 
-    /// The next bytes; copied only when they lie across chunks.
+    /// Returns the next `len` bytes. Copies them only if they span chunks.
     fn take(&mut self, len: usize) -> Result<Cow<'c, [u8]>, WireError> {
         if len > self.left {
-            return Err(not_whole("it ends inside a record"));
+            return Err(not_whole("the last record is truncated"));
         }
         self.left -= len;
         let mut across = Vec::new();
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_larger_than_a_chunk_lies_across_chunks_and_comes_back() {
+    fn record_larger_than_chunk_round_trips() {
         let mut sizes = [10, 3 * CHUNK_BYTES_MAX, 20, CHUNK_BYTES_MAX - 7].into_iter();
         let mut writer = ChunkWriter::default();
         let chunks: Vec<_> =
@@ -156,25 +157,25 @@ mod tests {
         assert!(chunks.iter().all(|chunk| chunk.len() <= CHUNK_BYTES_MAX));
         let mut reader = ChunkReader::new(&chunks);
         let mut found = Vec::new();
-        while let Some(read) = reader.next::<Label>().expect("is whole") {
+        while let Some(read) = reader.next::<Label>().expect("the record is intact") {
             found.push(read.text.len());
         }
         assert_eq!(found, [10, 3 * CHUNK_BYTES_MAX, 20, CHUNK_BYTES_MAX - 7, 0]);
     }
 
     #[test]
-    fn chunks_of_any_cut_are_read_and_a_missing_end_is_refused() {
+    fn reads_any_chunk_boundaries_and_rejects_truncation() {
         let mut sizes = [5, 300].into_iter();
         let whole = ChunkWriter::default()
             .next_chunk(|| sizes.next().map(label), |_| label(0))
             .expect("there is one chunk");
         let bytes: Vec<_> = whole.iter().map(|byte| [*byte]).collect();
         let mut reader = ChunkReader::new(&bytes);
-        assert_eq!(reader.next::<Label>().expect("is whole"), Some(label(5)));
-        assert_eq!(reader.next::<Label>().expect("is whole"), Some(label(300)));
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(300)));
         let cut = [&whole[..100]];
         let mut reader = ChunkReader::new(&cut);
-        assert_eq!(reader.next::<Label>().expect("is whole"), Some(label(5)));
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
         assert!(matches!(
             reader.next::<Label>(),
             Err(WireError::NotWhole { .. })

@@ -1,6 +1,7 @@
-//! From the records of a control snapshot to the state.
-//! Promise: head first, tail last with the right count; every field is checked.
-//! Not here: the way there (`control_to_wire`).
+//! Decodes the control state from its snapshot records.
+//!
+//! A snapshot must start with a head record and end with a tail record that has the correct record
+//! count. Every field is validated. The reverse conversion is in `control_to_wire`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,22 +34,22 @@ pub(super) fn parts<C: AsRef<[u8]>>(chunks: &[C]) -> Read<ControlParts> {
             .transpose()
     };
     let Some(Body::Head(stored)) = next()? else {
-        return Err(not_whole("it does not begin with its head"));
+        return Err(not_whole("the first record is not a head record"));
     };
     let mut parts = head(&stored)?;
     let mut records = 1;
     loop {
         match next()? {
-            None => return Err(not_whole("its end is missing")),
+            None => return Err(not_whole("the tail record is missing")),
             Some(Body::Tail(tail)) if tail.records == records => break,
-            Some(Body::Tail(_)) => return Err(not_whole("records are missing")),
+            Some(Body::Tail(_)) => return Err(not_whole("the record count does not match the tail record")),
             Some(record) => load(&mut parts, record)?,
         }
         records += 1;
     }
     match next()? {
         None => Ok(parts),
-        Some(_) => Err(not_whole("it goes on after its end")),
+        Some(_) => Err(not_whole("there is data after the tail record")),
     }
 }
 
@@ -79,7 +80,7 @@ fn head(stored: &pb::ControlHead) -> Read<ControlParts> {
 
 fn load(parts: &mut ControlParts, record: Body) -> Read<()> {
     match record {
-        Body::Head(_) | Body::Tail(_) => return Err(not_whole("it has two heads")),
+        Body::Head(_) | Body::Tail(_) => return Err(not_whole("there is more than one head record")),
         Body::Site(site) => {
             let found = Site {
                 time_zone: site.time_zone.clone(),
@@ -97,7 +98,7 @@ fn load(parts: &mut ControlParts, record: Body) -> Read<()> {
             let id = CellId(stored.id);
             parts.cells.insert(id, cell(&stored)?);
             let left = stored.left_behind.iter();
-            let left = left.map(|account| name(account, "cell.left_behind"));
+            let left = left.map(|account| name(account, "cell.former_accounts"));
             let left = left.collect::<Read<BTreeSet<_>>>()?;
             if !left.is_empty() {
                 parts.left_behind.insert(id, left);
@@ -124,7 +125,7 @@ fn load(parts: &mut ControlParts, record: Body) -> Read<()> {
                 cell: CellId(stored.cell),
                 since: LogIndex(stored.since),
             };
-            parts.seats.insert(name(&stored.agent, "seat.agent")?, seat);
+            parts.seats.insert(name(&stored.agent, "agent_placement.agent")?, seat);
         }
         Body::Plan(stored) => parts.plans.push(Arc::new(plan(&stored)?)),
         Body::Layout(stored) => parts.layouts.applied.push(layout(&stored)?),
@@ -164,7 +165,7 @@ fn lost(value: i32) -> Read<Lost> {
         Ok(pb::Lost::Lead) => Ok(Lost::Lead),
         Ok(pb::Lost::Votes) => Ok(Lost::Votes),
         Err(_) => Err(WireError::BadValue {
-            field: "site.lost",
+            field: "site.failover",
             value: u64::from(value.unsigned_abs()),
         }),
     }
@@ -182,7 +183,7 @@ fn drained(stored: &pb::Drained) -> Read<Drained> {
 fn leaving(stored: &pb::Leaving) -> Read<Leaving> {
     Ok(Leaving {
         wall_ms: stored.wall_ms,
-        by: name(&stored.by, "node.leaving.by")?,
+        by: name(&stored.by, "node.decommissioning.by")?,
         successor: stored.successor.map(NodeId),
     })
 }
@@ -198,10 +199,10 @@ fn cell(stored: &pb::ControlCell) -> Read<Cell> {
 }
 
 fn given_up(stored: &pb::ControlGivenUp) -> Read<GivenUp> {
-    let by = stored.by.as_ref().map(|by| name(by, "given_up.by"));
+    let by = stored.by.as_ref().map(|by| name(by, "abandoned_cell.by"));
     Ok(GivenUp {
         name: stored.name.clone(),
-        home: name(&stored.home, "given_up.home")?,
+        home: name(&stored.home, "abandoned_cell.home")?,
         wall_ms: stored.wall_ms,
         by: by.transpose()?,
     })
@@ -221,7 +222,7 @@ fn buckets(runs: &[pb::BucketRun]) -> Read<Vec<CellId>> {
         cells.extend(std::iter::repeat_n(CellId(run.cell), length));
     }
     if cells.len() < usize::from(BUCKETS) {
-        return Err(not_whole("a region lacks buckets"));
+        return Err(not_whole("a region has too few buckets"));
     }
     Ok(cells)
 }
@@ -230,10 +231,10 @@ fn plan(stored: &pb::ControlPlan) -> Read<StoredPlan> {
     Ok(StoredPlan {
         version: PlanVersion(stored.version),
         wall_ms: stored.wall_ms,
-        by: name(&stored.by, "plan.by")?,
+        by: name(&stored.by, "config.by")?,
         plan: Arc::new(crate::plan::plan_from_wire(need(
             stored.plan.as_ref(),
-            "plan.plan",
+            "routing_config.config",
         )?)?),
     })
 }
@@ -247,7 +248,7 @@ fn request(stored: &pb::ControlRequest) -> Read<(RequestPlace, RequestRow)> {
         pb::RequestPlace::Unspecified => {
             let value = u64::from(stored.place.unsigned_abs());
             return Err(WireError::BadValue {
-                field: "request.place",
+                field: "request.scope",
                 value,
             });
         }

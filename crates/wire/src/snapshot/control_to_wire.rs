@@ -1,6 +1,8 @@
-//! From the control state to the records of its snapshot.
-//! Promise: a fixed order: head, sites, nodes, cells, those that were given up, buckets, seats, plans, layouts, requests.
-//! Not here: the way back (`control_from_wire`).
+//! Encodes the control state as snapshot records.
+//!
+//! The order is fixed: head, sites, nodes, cells, abandoned cells, buckets, agent placements,
+//! routing configurations, layouts and idempotency records. The reverse conversion is in
+//! `control_from_wire`.
 
 use ::pb::store::v1::{self as pb, control_record::Record as Body};
 use domain::control::given_up::GivenUp;
@@ -190,7 +192,8 @@ fn given_up(id: CellId, gone: &GivenUp) -> pb::ControlGivenUp {
     }
 }
 
-/// Neighbouring buckets of one cell as one row: a region is one row until buckets move.
+/// Run-length encodes the assignment of buckets to cells. A region is a single run until some of
+/// its buckets move.
 fn runs(cells: &[CellId]) -> Vec<pb::BucketRun> {
     let mut runs: Vec<pb::BucketRun> = Vec::new();
     for cell in cells {

@@ -1,6 +1,7 @@
-//! From a conversation's stored form to its record.
-//! Promise: every field is checked; items without a gap; what is derived is left to the domain.
-//! Not here: the way there (`conversation_to_wire`).
+//! Decodes a conversation from its protobuf form.
+//!
+//! Every field is validated, and transcript items must have consecutive sequence numbers. The `acd`
+//! crate rebuilds derived indexes. The reverse conversion is in `conversation_to_wire`.
 
 use std::sync::Arc;
 
@@ -53,12 +54,12 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> Read<Conversation> {
         queue: name(&stored.queue, "conversation.queue")?,
         pinned: PlanVersion(stored.pinned),
         classed_by: PlanVersion(stored.classed_by),
-        widened: small(stored.widened, "conversation.widened")?,
+        widened: small(stored.widened, "conversation.overflow_level")?,
         let_in: let_in(&stored.let_in)?,
-        served_by: optional_name(stored.served_by.as_ref(), "conversation.served_by")?,
+        served_by: optional_name(stored.served_by.as_ref(), "conversation.last_agent")?,
         urgency_asked: maybe_urgency(stored.urgency_asked)?,
         urgency: urgency(stored.urgency)?,
-        // A snapshot of before the asked boost was kept has the capped one alone.
+        // Older snapshots stored only the capped boost, not the requested one.
         boost_asked_ms: stored.boost_asked_ms.max(stored.boost_ms),
         boost_ms: stored.boost_ms,
         phase: phase(need(stored.phase.as_ref(), "conversation.phase")?)?,
@@ -118,7 +119,7 @@ fn gone(stored: &pb::Conversation) -> Option<Gone> {
 
 fn passed_over(stored: &pb::PassedOver) -> Read<PassedOver> {
     Ok(PassedOver {
-        agent: name(&stored.agent, "passed_over.agent")?,
+        agent: name(&stored.agent, "agent_cooldowns.agent")?,
         until: CellTime(stored.until_ms),
     })
 }
@@ -128,7 +129,7 @@ fn phase(stored: &pb::conversation::Phase) -> Read<Phase> {
     Ok(match stored {
         Stored::Bot(_) => Phase::Bot,
         Stored::Queued(queued) => Phase::Queued(Waiting {
-            prefer: optional_name(queued.prefer.as_ref(), "queued.prefer")?,
+            prefer: optional_name(queued.prefer.as_ref(), "queued.preferred_agent")?,
             held: held(queued.held.as_ref()),
         }),
         Stored::Offered(found) => Phase::Offered(offered(found)?),
@@ -175,7 +176,7 @@ fn offered(stored: &pb::PhaseOffered) -> Read<Offered> {
     let beside = stored.beside.iter().map(|stored| {
         Ok(Offer {
             id: offer(stored.id.as_ref())?,
-            agent: name(&stored.agent, "offered.beside.agent")?,
+            agent: name(&stored.agent, "offered.additional_offers.agent")?,
             session: Session(stored.session),
             shown_at: stored.shown_at_ms.map(CellTime),
             units: stored.units,
@@ -184,7 +185,7 @@ fn offered(stored: &pb::PhaseOffered) -> Read<Offered> {
     Ok(Offered {
         made_at: CellTime(stored.made_at_ms),
         period_ms: stored.period_ms,
-        prefer: optional_name(stored.prefer.as_ref(), "offered.prefer")?,
+        prefer: optional_name(stored.prefer.as_ref(), "offered.preferred_agent")?,
         to: std::iter::once(Ok(first))
             .chain(beside)
             .collect::<Read<_>>()?,
@@ -212,7 +213,7 @@ fn closed(stored: &pb::PhaseClosed) -> Read<Closed> {
         pb::Ending::AbandonedShort => Ending::Abandoned { short: true },
         pb::Ending::HoldOver => Ending::HoldOver,
         pb::Ending::Continued => Ending::Continued,
-        pb::Ending::Unspecified => return Err(bad_enum("closed.how", stored.how)),
+        pb::Ending::Unspecified => return Err(bad_enum("closed.reason", stored.how)),
     };
     Ok(Closed {
         at: CellTime(stored.at_ms),
@@ -230,7 +231,7 @@ fn author(stored: Option<&pb::Principal>) -> Read<Author> {
         Who::Customer(_) => Author::Customer,
         Who::Agent(agent) => Author::Agent(name(agent, "author.agent")?),
         Who::Bot(_) => Author::Bot,
-        Who::Staff(staff) => Author::Staff(name(staff, "author.staff")?),
+        Who::Staff(staff) => Author::Staff(name(staff, "author.supervisor")?),
         Who::Machine(_) => Author::Machine,
     })
 }
@@ -256,14 +257,15 @@ fn requeue_reason(stored: i32) -> Read<RequeueReason> {
     }
 }
 
-/// Items are found by their place, so a gap would shift all that follow.
+/// Decodes the transcript. Items are looked up by position, so a gap in the sequence numbers is an
+/// error.
 fn items(stored: &[pb::Item]) -> Read<Items> {
     let gapless = stored
         .iter()
         .zip(1..)
         .all(|(item, place)| item.sequence == place);
     if !gapless {
-        return Err(not_whole("a transcript has a gap"));
+        return Err(not_whole("a transcript has a gap in its sequence numbers"));
     }
     stored.iter().map(item).collect()
 }
@@ -340,7 +342,7 @@ fn remark(stored: &pb::Remark) -> Read<RemarkItem> {
         at: CellTime(stored.at_ms),
         wall_ms: stored.wall_ms,
         author: author(stored.author.as_ref())?,
-        body: body(need(stored.body.as_ref(), "remark.body")?),
+        body: body(need(stored.body.as_ref(), "note.body")?),
     })
 }
 
@@ -363,23 +365,23 @@ fn receipt(stored: &pb::Receipt) -> Read<Receipt> {
         pb::FoundBy::FirstWords => Found::ByFirstWords,
         pb::FoundBy::WithoutUnknown => Found::WithoutUnknown,
         pb::FoundBy::InCell => Found::InCell(CellId(stored.in_cell)),
-        pb::FoundBy::Unspecified => return Err(bad_enum("receipt.found", stored.found)),
+        pb::FoundBy::Unspecified => return Err(bad_enum("routing_decision.rule", stored.found)),
     };
     let choice = stored.choice.as_ref().map(choice).transpose()?;
     let chosen = Some(&stored.chosen).filter(|chosen| !chosen.is_empty());
     let outcome = match stored.outcome {
         0 => None,
-        how => Some(outcome(stored.outcome()).ok_or_else(|| bad_enum("receipt.outcome", how))?),
+        how => Some(outcome(stored.outcome()).ok_or_else(|| bad_enum("routing_decision.outcome", how))?),
     };
     Ok(Receipt {
         index: LogIndex(stored.index),
         at: CellTime(stored.at_ms),
         plan: PlanVersion(stored.plan),
-        widened: small(stored.widened, "receipt.widened")?,
+        widened: small(stored.widened, "routing_decision.overflow_level")?,
         waited_ms: stored.waited_ms,
         candidates: stored.candidates,
         considered: considered(&stored.considered)?,
-        chosen: optional_name(chosen, "receipt.chosen")?,
+        chosen: optional_name(chosen, "routing_decision.chosen")?,
         found,
         excluded: excluded(&stored.excluded)?,
         excluded_more: stored.excluded_more,

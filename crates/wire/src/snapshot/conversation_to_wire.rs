@@ -1,6 +1,7 @@
-//! From a conversation's record to its stored form.
-//! Promise: every stored field is written; what is derived is not.
-//! Not here: the way back (`conversation_from_wire`).
+//! Encodes a conversation into its protobuf form.
+//!
+//! Every persistent field is written, and derived data is omitted. The reverse conversion is in
+//! `conversation_from_wire`.
 
 use ::pb::store::v1 as pb;
 use domain::cell::conversation::{
@@ -122,7 +123,8 @@ fn held(held: Held) -> Option<pb::phase_queued::Held> {
     }
 }
 
-/// The first offer stands in the phase itself.
+/// Encodes the offered phase. The first offer is stored inline, and any simultaneous offers in a
+/// separate list.
 fn offered(offered: &Offered) -> pb::PhaseOffered {
     let mut to = offered.to.iter().map(asked);
     let first = to.next().unwrap_or_default();

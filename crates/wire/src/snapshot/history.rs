@@ -1,6 +1,7 @@
-//! Random histories of a cell on the sample plan, for the snapshot's claims.
-//! Promise: the same numbers give the same history; every phase of a conversation is reached.
-//! Not here: claims.
+//! Generates random cell histories on the sample configuration, for the snapshot tests.
+//!
+//! The same input numbers always produce the same history, and the histories reach every
+//! conversation phase.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ use crate::cell::Applier;
 
 const AGENTS: [&str; 4] = ["li-wei", "wang-fang", "grace-miller", "anna-becker"];
 
-/// A cell with the log that made it.
+/// A cell and the state needed to apply further random commands to it.
 pub(super) struct History {
     pub(super) cell: Cell,
     applier: Applier,
@@ -42,9 +43,10 @@ pub(super) struct History {
 }
 
 impl History {
-    /// A cell with a leader and the sample plan, in which customers have a level.
+    /// Creates a cell with a leader and the sample configuration, extended with a `level` customer
+    /// attribute.
     pub(super) fn new() -> Self {
-        let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample has no fault");
+        let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample configuration is valid");
         let level = "level".parse().expect("well formed");
         let text = AttributePlan::Any(AttributeType::Text);
         plan.attributes.insert(level, text);
@@ -67,7 +69,7 @@ impl History {
         history
     }
 
-    /// One step: a number decides which command comes, about whom, and after how long.
+    /// Applies one random command. `number` selects the command, its target and the elapsed time.
     pub(super) fn step(&mut self, number: u64) {
         self.now += number % 7 * 1_900;
         let (kind, pick) = (number >> 8 & 31, number >> 16);
@@ -114,7 +116,8 @@ impl History {
         self.applier.apply(&mut self.cell, index, &entry);
     }
 
-    /// Work that is shared with cell 2, which has an agent of its own, and with cell 3, which has conversations.
+    /// Generates a cross-cell command. Cell 2 supplies a remote agent, and cell 3 requests agents
+    /// from this cell.
     fn share(&self, agent: &str, pick: u64) -> Option<Command> {
         let state = self.cell.state();
         let claims = state.across().all_claims(CellId(1));
@@ -468,7 +471,8 @@ impl History {
                 agent,
                 request_id,
                 staff,
-                // Most are soon moved back: who is in the reserve is offered little.
+                // Usually clear the reassignment, because agents in the reserve pool receive few
+                // offers.
                 group: match pick % 3 {
                     0 => Group {
                         team: "asia".to_owned(),
@@ -519,7 +523,7 @@ impl History {
     }
 }
 
-/// Why cell 2 is asked.
+/// Returns the recorded reason for requesting an agent from cell 2.
 fn choice(pick: u64) -> Choice {
     let wish = Wish {
         own: CellId(1),
@@ -539,11 +543,11 @@ fn choice(pick: u64) -> Choice {
     }])
 }
 
-/// One bucket of one region, and all of the regions that nobody names.
+/// Returns a command that assigns the cell one bucket of one region, plus all unlisted regions.
 fn hold_buckets(pick: u64) -> Command {
-    let number = u16::try_from(pick % 1_024).expect("below the bound");
+    let number = u16::try_from(pick % 1_024).expect("the bucket number is in range");
     let mut set = BucketSet::default();
-    set.add(Bucket::numbered(number).expect("below the bound"));
+    set.add(Bucket::numbered(number).expect("the bucket number is in range"));
     Command::HoldBuckets(Arc::new(HeldBuckets {
         regions: BTreeMap::from([("nowhere".parse().expect("well formed"), set)]),
         others: true,

@@ -1,4 +1,4 @@
-//! Claims about snapshots.
+//! Tests for snapshot encoding and decoding.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,37 +43,37 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_cell_comes_back_as_it_was_with_the_same_bytes(numbers in vec(any::<u64>(), 0..300)) {
+    fn cell_snapshot_round_trips_with_identical_bytes(numbers in vec(any::<u64>(), 0..300)) {
         let history = after(&numbers);
         let encoded = chunks(&history.cell);
-        let decoded = decode_cell(&encoded).expect("is whole");
+        let decoded = decode_cell(&encoded).expect("the snapshot decodes");
         prop_assert!(decoded == history.cell);
         prop_assert_eq!(chunks(&decoded), encoded);
     }
 
     #[test]
-    fn an_archived_conversation_comes_back_with_the_same_bytes_and_knows_its_messages(
+    fn archived_conversation_round_trips_with_identical_bytes(
         numbers in vec(any::<u64>(), 0..300),
     ) {
         let history = after(&numbers);
         for found in history.cell.state().conversations() {
             let bytes = crate::archive::encode(found);
-            let read = crate::archive::decode(&bytes).expect("is whole");
+            let read = crate::archive::decode(&bytes).expect("the conversation decodes");
             prop_assert_eq!(&read, &**found);
             prop_assert_eq!(crate::archive::encode(&read), bytes.clone());
-            // Cut anywhere it is refused or read, and never a panic.
+            // Decoding truncated input may succeed or fail, but must not panic.
             let _ = crate::archive::decode(&bytes[..bytes.len() / 2]);
         }
     }
 
     #[test]
-    fn a_cell_from_a_snapshot_goes_on_as_the_one_that_was_never_stopped(
+    fn restored_cell_behaves_like_original(
         before in vec(any::<u64>(), 0..200),
         later in vec(any::<u64>(), 0..100),
     ) {
         let mut stayed = after(&before);
         let mut restored = after(&before);
-        restored.cell = decode_cell(&chunks(&restored.cell)).expect("is whole");
+        restored.cell = decode_cell(&chunks(&restored.cell)).expect("the snapshot decodes");
         for number in later {
             stayed.step(number);
             restored.step(number);
@@ -82,7 +82,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_snapshot_never_panics(
+    fn decoding_corrupt_snapshot_does_not_panic(
         numbers in vec(any::<u64>(), 50..150),
         at in any::<prop::sample::Index>(),
         bit in 0_u8..8,
@@ -95,14 +95,14 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_no_snapshot(bytes in vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_rejected(bytes in vec(any::<u8>(), 0..200)) {
         prop_assert!(decode_cell(&[&bytes]).is_err());
         prop_assert!(decode_control(&[&bytes]).is_err());
     }
 }
 
 #[test]
-fn the_bound_of_an_account_that_the_plan_lacks_comes_back() {
+fn residency_of_removed_account_round_trips() {
     let account = AccountId::new("web-de").unwrap();
     let mut plan = crate::floor::parse(crate::floor::SAMPLE).unwrap();
     let bound = Residency::at([SiteId::new("fra").unwrap()].into());
@@ -136,7 +136,7 @@ fn the_bound_of_an_account_that_the_plan_lacks_comes_back() {
 }
 
 #[test]
-fn the_histories_reach_every_phase() {
+fn random_histories_reach_every_phase() {
     let mut reached = BTreeSet::new();
     let (mut attached, mut capped) = (false, false);
     let mut shared = [false; 6];
@@ -144,7 +144,7 @@ fn the_histories_reach_every_phase() {
     let mut history = History::new();
     let mut number = 1_u64;
     for _ in 0..4_000 {
-        // Knuth's multiplier: a fixed, well mixed sequence.
+        // Knuth's linear congruential generator gives a fixed, well-mixed sequence.
         number = number
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
@@ -180,11 +180,12 @@ fn the_histories_reach_every_phase() {
     }
     assert!(
         attached && capped && returned && held_before_a_reply && missed,
-        "what is stored beside the phase is reached too"
+        "the histories should also exercise the fields stored outside the phase"
     );
     assert!(
         shared.into_iter().all(|reached| reached),
-        "every stage of a claim, slots that are taken and settled: {shared:?}"
+        "the histories should reach every remote agent request stage, and both active and \
+         released reservations: {shared:?}"
     );
     let all = [
         "active",
@@ -199,9 +200,10 @@ fn the_histories_reach_every_phase() {
 }
 
 #[test]
-fn a_snapshot_of_another_format_is_refused() {
+fn newer_snapshot_format_is_rejected() {
     let mut bytes = chunks(&Cell::new(CellId(1))).concat();
-    // The record's length, its tag and length, the tag of the format, then the format.
+    // The format version follows the record length, the head's tag and length, and the format
+    // field's tag.
     assert_eq!(bytes[4], 1);
     bytes[4] = 9;
     assert_eq!(
@@ -211,7 +213,7 @@ fn a_snapshot_of_another_format_is_refused() {
 }
 
 #[test]
-fn a_snapshot_of_a_newer_machine_is_refused_and_says_which_version_it_needs() {
+fn newer_machine_version_is_rejected_and_reported() {
     let mut cell = Cell::new(CellId(1));
     let raise = |version| Entry {
         at: CellTime(1),
@@ -219,11 +221,11 @@ fn a_snapshot_of_a_newer_machine_is_refused_and_says_which_version_it_needs() {
         command: Command::RaiseVersion(version),
     };
     cell.apply(LogIndex(1), &raise(NEWEST_VERSION));
-    let decoded = decode_cell(&chunks(&cell)).expect("is known");
+    let decoded = decode_cell(&chunks(&cell)).expect("the version is supported");
     assert_eq!(decoded.version(), NEWEST_VERSION);
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
     cell.apply(LogIndex(2), &raise(newer));
-    let refused = decode_cell(&chunks(&cell)).expect_err("is newer");
+    let refused = decode_cell(&chunks(&cell)).expect_err("the version is too new");
     assert!(refused.is_newer());
     let known = NEWEST_VERSION;
     assert_eq!(
@@ -236,7 +238,7 @@ fn a_snapshot_of_a_newer_machine_is_refused_and_says_which_version_it_needs() {
 }
 
 #[test]
-fn a_snapshot_without_its_end_is_refused() {
+fn snapshot_without_tail_is_rejected() {
     let empty: [&[u8]; 0] = [];
     assert!(matches!(
         decode_cell(&empty),
@@ -308,7 +310,7 @@ fn create_cell(control: &Control) -> ControlCommand {
 }
 
 fn apply_plan(expected: u32) -> ControlCommand {
-    let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample has no fault");
+    let mut plan = crate::floor::parse(crate::floor::SAMPLE).expect("the sample configuration is valid");
     plan.policy.customer_commands_max = expected;
     ControlCommand::ApplyPlan(ApplyPlan {
         request_id: request(&format!("p{expected}")),
@@ -328,10 +330,10 @@ fn ask(control: &mut Control, command: ControlCommand) {
     control
         .apply(LogIndex(index), &entry)
         .reply
-        .expect("is done");
+        .expect("the command succeeds");
 }
 
-/// A layout in force and one that is staged.
+/// Applies one layout and stages another.
 fn lay_out(control: &mut Control) {
     for (id, names) in [("r5", &["fra", "iad", "sha"][..]), ("r7", &[])] {
         let sites = names.iter().map(|name| name.parse().expect("well formed"));
@@ -356,7 +358,7 @@ fn lay_out(control: &mut Control) {
     }
 }
 
-/// That one is down, how far another one is, and that a node is absent.
+/// Returns commands that mark a site as down, record a round-trip time and mark a node as absent.
 fn of_sites() -> [ControlCommand; 3] {
     let declared = ControlCommand::DeclareSite {
         site: "iad".parse().expect("well formed"),
@@ -374,7 +376,8 @@ fn of_sites() -> [ControlCommand; 3] {
     ]
 }
 
-/// A control machine with three sites, a cell, some plans, a removed node and one that leaves.
+/// Builds a control state with three sites, a cell, several routing configurations, a removed node
+/// and a node being decommissioned.
 fn control() -> Control {
     let mut control = Control::new();
     ask(&mut control, found());
@@ -444,32 +447,32 @@ fn control() -> Control {
     with_deputy(with_descent(parts))
 }
 
-/// The same with a region that has had other cells, and is to have another one.
+/// Adds a region that has both previous cells and a designated next cell.
 fn with_descent(mut parts: ControlParts) -> ControlParts {
     let descent = Descent {
         heir: Some(CellId(1)),
         earlier: [CellId(4), CellId(5)].into(),
     };
     let region = parts.buckets.regions.keys().next().cloned();
-    let region = region.expect("there are regions");
+    let region = region.expect("there is at least one region");
     parts.descents.insert(region, descent);
     parts
 }
 
-/// The same with a second voter in the cell.
+/// Adds a second voter at one site of the cell.
 fn with_deputy(mut parts: ControlParts) -> Control {
     let site = "iad".parse().expect("well formed");
-    let cell = parts.cells.get_mut(&CellId(1)).expect("is there");
+    let cell = parts.cells.get_mut(&CellId(1)).expect("the cell exists");
     cell.deputies.insert(site, NodeId(6));
     Control::from_parts(parts)
 }
 
 #[test]
-fn a_control_state_comes_back_as_it_was_with_the_same_bytes() {
+fn control_snapshot_round_trips_with_identical_bytes() {
     for control in [Control::new(), control()] {
         let encoded: Vec<_> = ControlChunks::new(control.parts()).collect();
         assert!(encoded.iter().all(|chunk| chunk.len() <= CHUNK_BYTES_MAX));
-        let decoded = decode_control(&encoded).expect("is whole");
+        let decoded = decode_control(&encoded).expect("the snapshot decodes");
         assert_eq!(decoded, control);
         assert_eq!(
             ControlChunks::new(decoded.parts()).collect::<Vec<_>>(),
@@ -479,7 +482,7 @@ fn a_control_state_comes_back_as_it_was_with_the_same_bytes() {
 }
 
 #[test]
-fn a_control_snapshot_damaged_anywhere_never_panics() {
+fn decoding_corrupt_control_snapshot_does_not_panic() {
     let bytes = ControlChunks::new(control().parts())
         .collect::<Vec<_>>()
         .concat();
@@ -492,7 +495,7 @@ fn a_control_snapshot_damaged_anywhere_never_panics() {
 }
 
 #[test]
-fn the_histories_reach_what_supervisors_leave_behind() {
+fn random_histories_reach_supervisor_actions() {
     let (mut paused, mut resumed, mut set, mut ordered, mut declined) = Default::default();
     let mut history = History::new();
     let mut number = 7_u64;

@@ -1,12 +1,13 @@
-//! Check: compares the graph with the rules.
-//! Promise: one finding for each crate, rule and package.
-//! Not here: the rules themselves (`layers`), reading the graph (`graph`).
+//! Checks the dependency graph against the layer rules.
+//!
+//! Reports one finding per crate, rule and package. The parent module defines the rules, and
+//! `graph` loads the graph.
 
 use super::graph::{Graph, Kind, Package};
 use super::{NAMED_BY, ONLY, ORDER, PURE, Sections, WALLS};
 use crate::finding::Finding;
 
-/// Every edge that breaks a rule.
+/// Returns a finding for every dependency that violates a rule.
 pub fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for package in graph.ours() {
@@ -33,7 +34,7 @@ fn place(name: &str) -> Option<usize> {
 fn order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     let Some(own_place) = place(&package.name) else {
         let text = format!(
-            "`{}` has no place in the order: add it to ORDER in crates/xtask/src/layers.rs",
+            "`{}` is missing from the layer order: add it to ORDER in crates/xtask/src/layers.rs",
             package.name
         );
         add(findings, package, "layer-unlisted", text);
@@ -45,7 +46,8 @@ fn order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     {
         if place(&to.name).is_some_and(|its_place| its_place >= own_place) {
             let text = format!(
-                "`{}` imports `{}`, which is not above it: move the shared part up, or turn the import round",
+                "`{}` depends on `{}`, which is not earlier in the layer order: move the shared \
+                 code to an earlier crate, or invert the dependency",
                 package.name, to.name
             );
             add(findings, package, "layer-order", text);
@@ -60,7 +62,7 @@ fn only(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
             .filter(|(to, kind)| to.manifest.is_some() && *kind != Kind::Dev);
         for (to, _) in product.filter(|(to, _)| !rule.imports.contains(&to.name.as_str())) {
             let text = format!(
-                "`{}` imports `{}`, but of ours may import {:?} alone: {}",
+                "`{}` depends on `{}`, but its only allowed workspace dependencies are {:?}: {}",
                 rule.name, to.name, rule.imports, rule.reason
             );
             add(findings, package, "layer-only", text);
@@ -76,7 +78,7 @@ fn walls(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
         for (to, path) in graph.closure(package) {
             if wall.refused.iter().any(|pattern| fits(pattern, &to.name)) {
                 let text = format!(
-                    "must not reach `{}` ({}): {}",
+                    "must not depend on `{}` ({}): {}",
                     to.name,
                     path.join(" -> "),
                     wall.reason
@@ -98,7 +100,7 @@ fn named_by(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
             .filter(|(to, kind)| to.manifest.is_none() && in_section(*kind));
         for (to, _) in outside.filter(|(to, _)| fits(rule.package, &to.name)) {
             let text = format!(
-                "names `{}`, which only {:?} may: {}",
+                "depends directly on `{}`, which is allowed only in {:?}: {}",
                 to.name, rule.by, rule.reason
             );
             add(findings, package, "layer-named", text);
@@ -111,8 +113,9 @@ fn pure(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
         for (to, path) in graph.closure(package) {
             if !rule.allowed.contains(&to.name.as_str()) {
                 let text = format!(
-                    "`{}` ({}) is not on the list of pure packages: do without, or show that it has no clock, \
-                     randomness, runtime or IO and add it to PURE in crates/xtask/src/layers.rs",
+                    "`{}` ({}) is not on the list of pure packages: remove the dependency, or \
+                     verify that it uses no clock, randomness, async runtime or I/O and add it to \
+                     PURE in crates/xtask/src/layers.rs",
                     to.name,
                     path.join(" -> ")
                 );
@@ -122,7 +125,8 @@ fn pure(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
     }
 }
 
-/// `tonic*` fits `tonic` and `tonic-web`; `sled` fits itself.
+/// Returns true if `name` matches `pattern`. For example, `tonic*` matches `tonic` and `tonic-web`,
+/// while `sled` matches only itself.
 fn fits(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => {
@@ -139,7 +143,7 @@ fn fits(pattern: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Findings as (crate, rule) and the text to look into.
+    /// Checks the graph described by `lines` and returns the findings as (crate, rule).
     fn found(lines: &str) -> Vec<(String, &'static str)> {
         let name = |file: &str| {
             file.trim_start_matches("crates/")
@@ -174,13 +178,13 @@ mod tests {
     ";
 
     #[test]
-    fn a_sound_workspace_has_no_finding() {
+    fn valid_workspace_has_no_findings() {
         let sound = SOUND.replace(", dev cli", "");
         assert_eq!(found(&sound), []);
     }
 
     #[test]
-    fn an_import_from_below_is_found_in_tests_too() {
+    fn layer_order_applies_to_dev_and_build_dependencies() {
         assert_eq!(found("ports: raft\nraft:\n"), one("ports", "layer-order"));
         assert_eq!(
             found("ports: dev raft\nraft:\n"),
@@ -194,12 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_without_a_place_is_found() {
+    fn unlisted_crate_is_reported() {
         assert_eq!(found("extras: tokio\n"), one("extras", "layer-unlisted"));
     }
 
     #[test]
-    fn the_sdk_imports_messages_and_services_alone() {
+    fn restricted_crates_may_use_only_allowed_imports() {
         assert_eq!(found("wire:\nclient: wire\n"), one("client", "layer-only"));
         assert_eq!(found("wire:\nclient: dev wire\n"), []);
         assert_eq!(
@@ -212,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_reach_no_network_stack_however_indirectly() {
+    fn message_crate_cannot_reach_network_stack_transitively() {
         assert_eq!(
             found("pb: helpful\noutside helpful: tonic\n"),
             one("pb", "layer-wall")
@@ -224,12 +228,12 @@ mod tests {
         assert_eq!(
             found("pb: m\noutside m!: tokio\n"),
             [],
-            "a macro's dependencies are not linked"
+            "the dependencies of a proc macro are not linked"
         );
     }
 
     #[test]
-    fn what_serves_conversations_never_reaches_raft_or_store() {
+    fn conversation_crates_cannot_reach_raft_or_storage() {
         for name in ["conversation", "router", "channels", "api"] {
             for refused in ["raft", "store"] {
                 let lines = format!("ports: {refused}\n{refused}:\n{name}: ports\n");
@@ -247,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_package_behind_a_door_is_named_by_its_crate_alone() {
+    fn confined_package_is_reported_in_other_crates() {
         assert_eq!(found("node: openraft\n"), one("node", "layer-named"));
         assert_eq!(
             found("node: openraft-memstore\n"),
@@ -261,11 +265,11 @@ mod tests {
         assert_eq!(found("node: rand\n"), one("node", "layer-named"));
         assert_eq!(found("node: turmoil\n"), one("node", "layer-named"));
         assert_eq!(found("node: anyhow\n"), one("node", "layer-named"));
-        assert_eq!(found("node: dev anyhow\n"), [], "tests may");
+        assert_eq!(found("node: dev anyhow\n"), [], "anyhow is allowed in tests");
     }
 
     #[test]
-    fn each_impure_package_is_refused_in_the_pure_crates() {
+    fn impure_packages_are_reported_in_pure_crates() {
         let impure = [
             "tokio",
             "mio",
@@ -300,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_names_the_path_and_what_to_do() {
+    fn finding_includes_dependency_path_and_fix() {
         let findings = check(&Graph::of("wire: toml\noutside toml: tokio\n"));
         let text = findings[0].to_string();
         assert!(
@@ -308,6 +312,6 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("wire -> toml -> tokio"), "{text}");
-        assert!(text.contains("do without"), "{text}");
+        assert!(text.contains("remove the dependency"), "{text}");
     }
 }

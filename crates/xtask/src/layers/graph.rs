@@ -1,6 +1,7 @@
-//! Graph: packages and who depends on whom, from `cargo metadata`.
-//! Promise: covers every platform and the features of the whole workspace, so nothing hides behind a target.
-//! Not here: what is allowed (`layers`).
+//! The package dependency graph, loaded from `cargo metadata`.
+//!
+//! The graph covers every platform and the features of the whole workspace, so target-specific
+//! dependencies are included. The parent module defines what is allowed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,47 +10,47 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// Section of the manifest that an edge comes from.
+/// The manifest section that declares a dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `[dependencies]`: linked into the product.
     Normal,
-    /// `[build-dependencies]`: runs in the compiler's machine.
+    /// `[build-dependencies]`: runs on the build host.
     Build,
-    /// `[dev-dependencies]`: tests, examples and benchmarks.
+    /// `[dev-dependencies]`: used by tests, examples and benchmarks.
     Dev,
 }
 
-/// One dependency.
+/// A dependency of one package on another.
 #[derive(Clone, Debug)]
 pub struct Edge {
-    /// Key of the package depended on.
+    /// The package ID of the dependency.
     pub to: String,
-    /// From which section.
+    /// The manifest section that declares it.
     pub kind: Kind,
 }
 
-/// One package.
+/// A package in the dependency graph.
 #[derive(Clone, Debug)]
 pub struct Package {
-    /// Name, without version.
+    /// The package name, without the version.
     pub name: String,
-    /// Path of the manifest from the root; only for our crates.
+    /// The manifest path relative to the repository root. `None` for external packages.
     pub manifest: Option<String>,
-    /// Runs in the compiler, so that its own dependencies are not linked.
+    /// True for a proc macro, whose own dependencies are not linked into its users.
     pub proc_macro: bool,
-    /// What it depends on.
+    /// The direct dependencies.
     pub edges: Vec<Edge>,
 }
 
-/// All packages, by a key that is unique per version.
+/// All packages, keyed by package ID, which is unique per version.
 #[derive(Clone, Debug, Default)]
 pub struct Graph {
     packages: BTreeMap<String, Package>,
 }
 
 impl Graph {
-    /// Asks cargo about the workspace under `root`.
+    /// Runs `cargo metadata` for the workspace at `root` and parses the result.
     pub fn read(root: &Path) -> Result<Self> {
         let mut cargo = Command::new(crate::gate::cargo());
         cargo
@@ -58,12 +59,12 @@ impl Graph {
         let output = cargo.output().context("cannot start cargo")?;
         if !output.status.success() {
             bail!(
-                "cargo metadata: {}",
+                "cargo metadata failed: {}",
                 String::from_utf8_lossy(&output.stderr)
             );
         }
         Self::parse(&serde_json::from_slice(&output.stdout)?)
-            .context("cargo metadata has another format than expected")
+            .context("unexpected output format from cargo metadata")
     }
 
     fn parse(metadata: &Value) -> Option<Self> {
@@ -96,14 +97,14 @@ impl Graph {
         Some(Self { packages })
     }
 
-    /// Our own crates.
+    /// Returns the workspace members.
     pub fn ours(&self) -> impl Iterator<Item = &Package> {
         self.packages
             .values()
             .filter(|package| package.manifest.is_some())
     }
 
-    /// The direct dependencies of a package, as (package, kind).
+    /// Returns the direct dependencies of `package` as (package, kind).
     pub fn direct<'a>(&'a self, package: &'a Package) -> impl Iterator<Item = (&'a Package, Kind)> {
         package
             .edges
@@ -111,7 +112,8 @@ impl Graph {
             .filter_map(|edge| Some((self.packages.get(&edge.to)?, edge.kind)))
     }
 
-    /// Every package linked with `package`, each with the path of names that leads to it.
+    /// Returns every package that is linked into `package`, each with the chain of package names
+    /// that leads to it.
     pub fn closure(&self, package: &Package) -> Vec<(&Package, Vec<String>)> {
         let mut seen = BTreeSet::new();
         let mut reached: Vec<(&Package, Vec<String>)> = Vec::new();
@@ -135,8 +137,8 @@ impl Graph {
         reached
     }
 
-    /// A made-up graph: one line per package, `name: dependency, build dependency, dev dependency`.
-    /// Packages without a line are of others; `name!` is a procedural macro.
+    /// Builds a test graph from one line per package: `name: dependency, build dependency, dev
+    /// dependency`. Packages without a line are external, and `name!` marks a proc macro.
     #[cfg(test)]
     pub fn of(lines: &str) -> Self {
         let mut packages = BTreeMap::new();
@@ -210,7 +212,7 @@ fn is_proc_macro(package: &Value) -> bool {
         .any(|kind| kind == "proc-macro")
 }
 
-/// One edge for each section that names the dependency.
+/// Returns one edge for each manifest section that lists the dependency.
 fn edges_of(dependency: &Value) -> Vec<Edge> {
     let to = dependency["pkg"].as_str().unwrap_or_default();
     let kinds = dependency["dep_kinds"].as_array().into_iter().flatten();
@@ -236,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_is_read_with_its_kinds_and_macros() {
+    fn parses_dependency_kinds_and_proc_macros() {
         let package = |name: &str, kind: &str| {
             json!({
                 "id": format!("id-{name}"), "name": name, "manifest_path": format!("/r/crates/{name}/Cargo.toml"), "targets": [{"kind": [kind]}],
@@ -271,7 +273,7 @@ mod tests {
         assert_eq!(
             closure,
             [["a", "m"]],
-            "neither tests nor what a macro uses is linked"
+            "dev-dependencies and the dependencies of proc macros are not linked"
         );
     }
 }

@@ -1,15 +1,17 @@
-//! Calls: words of code that the house refuses, by place.
-//! Promise: comments and literals never match; a line in test code is judged as test code.
-//! Not here: what clippy refuses by resolved path (`clippy.toml`).
+//! Lints for forbidden identifiers and macros. Which ones are forbidden depends on the file's
+//! location.
+//!
+//! Comments and string literals never match, and test code has its own rules. Items that can be
+//! banned by resolved path are listed in `clippy.toml` instead.
 
 use crate::finding::Finding;
 use crate::rust_code::{Clock, RustCode, Token, TokenKind};
 use crate::tidy::is_test_file;
 use crate::tree::TextFile;
 
-/// Unfinished code: it would panic in front of a customer.
+/// Placeholder macros that would panic in production.
 const UNFINISHED: &[&str] = &[concat!("to", "do"), concat!("unimple", "mented")];
-/// Sources of difference between two replicas that apply one log.
+/// Sources of nondeterminism that could make two replicas of the same log diverge.
 const IMPURE: &[&str] = &[
     "HashMap",
     "HashSet",
@@ -22,20 +24,21 @@ const IMPURE: &[&str] = &[
     "async",
     "await",
 ];
-/// The same for `wire`, which may hash while it reads a text but knows no time and awaits nothing.
+/// The sources of nondeterminism that are forbidden in `codec`. It may use hash maps while parsing,
+/// but not clocks or async code.
 const IMPURE_WIRE: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
-/// Crates that are no part of the product: they run it, or look at its text.
+/// Crates that test or lint the product and are not part of it.
 const BESIDE_PRODUCT: &[&str] = &[
     "crates/sim/",
     "crates/mutants/",
     "crates/fuzz/",
     "crates/xtask/",
 ];
-/// What a name has in it that speaks of the simulation.
+/// The substring that marks an identifier as referring to the simulation.
 const SIMULATED: &str = "simulat";
 
-/// All findings in the tokens of one file.
+/// Runs all token-based lints on one file.
 pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let mut found = Vec::new();
     ignored_tests(code, &mut found);
@@ -55,7 +58,7 @@ pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
 type Found = Vec<(usize, &'static str, String)>;
 
 fn ignored_tests(code: &RustCode, found: &mut Found) {
-    let text = "a test that does not run proves nothing: mend or delete it";
+    let text = "ignored tests are not allowed: fix or delete this test";
     let plain = code.lines_of(&["#", "[", "ignore"]);
     let conditional = code
         .lines_of(&["cfg_attr", "("])
@@ -75,7 +78,7 @@ fn ignored_tests(code: &RustCode, found: &mut Found) {
 
 fn unfinished(code: &RustCode, found: &mut Found) {
     for name in UNFINISHED {
-        let text = format!("`{name}!` panics in front of a customer: finish it or leave it out");
+        let text = format!("`{name}!` would panic in production: finish the code or remove it");
         found.extend(
             code.lines_of(&[name, "!"])
                 .into_iter()
@@ -84,7 +87,8 @@ fn unfinished(code: &RustCode, found: &mut Found) {
     }
 }
 
-/// Without `biased;` the order of polling is drawn at random, and a simulated run does not replay.
+/// Reports `select!` without `biased;`. It polls its branches in random order, so a simulation run
+/// would not be reproducible.
 fn unbiased_selects(code: &RustCode, found: &mut Found) {
     for window in code.tokens.windows(5) {
         let [name, bang, open, first, second] = window else {
@@ -93,7 +97,7 @@ fn unbiased_selects(code: &RustCode, found: &mut Found) {
         let call = name.text == "select" && bang.text == "!" && open.kind == TokenKind::Open;
         if call && !(first.text == "biased" && second.text == ";") {
             let text =
-                "`select!` must begin with `biased;`, or a run does not replay from its seed";
+                "`select!` must start with `biased;` so that a run is reproducible from its seed";
             found.push((name.line, "select", text.to_owned()));
         }
     }
@@ -137,7 +141,7 @@ fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
             let in_test = is_test_file(&file.path) || code.in_test_module(token.line);
             let rule = if in_test { "test-purity" } else { "purity" };
             let text = format!(
-                "`{}` in {place}: two replicas of one log could differ",
+                "`{}` is not allowed in {place}: it could make replicas of the same log diverge",
                 token.text
             );
             found.push((token.line, rule, text));
@@ -145,7 +149,8 @@ fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
     }
 }
 
-/// What a node is given must not tell whether it is real: whoever can ask behaves otherwise in the simulation.
+/// Reports `(&self) -> bool` methods on platform traits. A node must not be able to detect whether
+/// its environment is real, or it could behave differently in the simulation.
 fn probes(file: &TextFile, code: &RustCode, found: &mut Found) {
     if !file.path.starts_with("crates/runtime/src/") {
         return;
@@ -164,14 +169,15 @@ fn probes(file: &TextFile, code: &RustCode, found: &mut Found) {
         }
         let next = code.tokens[at..].iter().map(|next| next.text.as_str());
         if seam.is_some() && next.take(answer.len()).eq(answer) {
-            let text = "a seam that says what it is lets a node ask whether it is simulated: hand in what differs";
+            let text = "a boolean query on a platform trait lets a node detect the simulation: inject the \
+             behavior that differs instead";
             found.push((token.line, "probe", text.to_owned()));
         }
     }
 }
 
-/// No name in the product speaks of the simulation, and no feature of a build does: code that knows of it is not the code that
-/// was proven.
+/// Reports identifiers and Cargo features in production code that refer to the simulation. Such
+/// code could differ from the code that the simulation verified.
 fn simulated(file: &TextFile, code: &RustCode, found: &mut Found) {
     let in_product = file.path.starts_with("crates/")
         && !BESIDE_PRODUCT
@@ -190,18 +196,20 @@ fn simulated(file: &TextFile, code: &RustCode, found: &mut Found) {
             _ => false,
         };
         if speaks {
-            let text = "the product must not know whether it is simulated: hand in what differs";
+            let text = "production code must not know whether it runs in the simulation: inject the \
+             behavior that differs instead";
             found.push((token.line, "probe", text.to_owned()));
         }
     }
 }
 
 fn is_float_literal(tokens: &[Token], at: usize) -> bool {
-    let tuple_fields = at > 0 && tokens[at - 1].text == "."; // `pair.0.1` is read as `pair` `.` `0.1`
+    let tuple_fields = at > 0 && tokens[at - 1].text == "."; // `pair.0.1` is tokenized as `pair` `.` `0.1`
     tokens[at].kind == TokenKind::Literal && !tuple_fields && is_float(&tokens[at].text)
 }
 
-/// `1.5`, `1e3` or `2f64`, but no integer, string or hexadecimal number.
+/// Returns true for float literals such as `1.5`, `1e3` and `2f64`, and false for integer,
+/// hexadecimal and string literals.
 fn is_float(literal: &str) -> bool {
     let decimal = literal.starts_with(|c: char| c.is_ascii_digit()) && !literal.starts_with("0x");
     decimal
@@ -222,7 +230,7 @@ mod tests {
     use crate::tidy::fixture::found_in_code;
 
     #[test]
-    fn an_ignored_test_is_found() {
+    fn ignored_test_is_reported() {
         assert_eq!(
             found_in_code("a.rs", "#[test]\n#[ignore]\nfn a() {}\n"),
             [(3, "ignored-test")]
@@ -238,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_code_is_found_and_prose_about_it_is_not() {
+    fn placeholder_macro_is_reported_in_code_but_not_comments() {
         let code = format!(
             "// never {0}!()\nfn a() {{ {0}!(\"later\") }}\n",
             UNFINISHED[0]
@@ -251,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_select_without_biased_is_found() {
+    fn select_without_biased_is_reported() {
         let select = |first: &str| {
             format!("async fn a() {{\n tokio::select! {{ {first} x = b() => x }}\n}}\n")
         };
@@ -260,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_may_sleep_only_on_a_paused_clock() {
+    fn test_may_sleep_only_on_paused_clock() {
         let test = |attribute: &str, call: &str| {
             format!("#[tokio::test{attribute}]\nasync fn a() {{\n {call}(S).await;\n}}\n")
         };
@@ -284,12 +292,12 @@ mod tests {
         assert_eq!(
             found_in_code("a.rs", &test("", "tokio::time::sleep")),
             [],
-            "not a test: clippy's business"
+            "clippy checks non-test code"
         );
     }
 
     #[test]
-    fn what_paused_tests_share_may_sleep_and_what_a_running_test_shares_may_not() {
+    fn shared_function_may_sleep_only_if_all_tests_are_paused() {
         let shared = "async fn until() {\n tokio::time::sleep(S).await;\n}\n";
         let paused = "#[tokio::test(start_paused = true)]\nasync fn a() { until().await }\n";
         let running = "#[tokio::test]\nasync fn b() { until().await }\n";
@@ -302,18 +310,18 @@ mod tests {
         assert_eq!(
             found_in_code("a_test.rs", "fn a() { sleep_ms(1); }\n"),
             [],
-            "a function of ours"
+            "sleep_ms is a project function, not a real sleep"
         );
     }
 
     #[test]
-    fn a_sleep_in_an_inline_test_module_is_found() {
+    fn sleep_in_inline_test_module_is_reported() {
         let code = "#[cfg(test)]\nmod tests {\n fn a() { std::thread::sleep(S); }\n}\n";
         assert_eq!(found_in_code("a.rs", code), [(4, "sleep")]);
     }
 
     #[test]
-    fn each_source_of_difference_is_refused_in_the_domain() {
+    fn nondeterminism_is_reported_in_deterministic_crates() {
         for word in IMPURE
             .iter()
             .filter(|word| !matches!(**word, "async" | "await"))
@@ -351,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seam_that_says_what_it_is_is_found() {
+    fn boolean_query_on_platform_trait_is_reported() {
         let code = "pub trait Disk {\n fn free(&self) -> u64;\n fn is_real(&self) -> bool;\n}\n\
                     impl Task {\n fn is_over(&self) -> bool { true }\n}\n";
         let found = found_in_code("crates/runtime/src/a.rs", code);
@@ -360,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_product_has_no_word_for_the_simulation() {
+    fn simulation_reference_in_production_code_is_reported() {
         for code in [
             "fn sync(is_simulated: bool) {}\n",
             "const IN_SIMULATION: bool = true;\n",
@@ -376,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn float_literals_are_told_from_integers() {
+    fn float_literals_are_distinguished_from_integers() {
         for float in ["1.5", "1.", "1e3", "2f64", "1_0.0"] {
             assert!(is_float(float), "{float}");
         }

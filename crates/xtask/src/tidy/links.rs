@@ -1,11 +1,12 @@
-//! Links: local links of Markdown files lead somewhere.
-//! Promise: checks the file, and the heading when the link names one.
-//! Not here: links to other hosts, which no check without a network can follow.
+//! Checks that local links in Markdown files resolve.
+//!
+//! Verifies that the target file exists, and also the heading if the link has an anchor. External
+//! links are skipped, because the check runs without network access.
 
 use crate::finding::Finding;
 use crate::tree::{TextFile, Tree, extension_of};
 
-/// Findings in one Markdown file.
+/// Reports broken local links in one Markdown file.
 pub fn check(tree: &Tree, file: &TextFile, findings: &mut Vec<Finding>) {
     for (line, text) in prose(&file.text) {
         for target in targets(&text) {
@@ -21,7 +22,7 @@ pub fn check(tree: &Tree, file: &TextFile, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Lines outside fenced blocks, numbered from 1, without `inline code`.
+/// Returns the lines outside fenced code blocks, with 1-based line numbers and inline code removed.
 fn prose(text: &str) -> Vec<(usize, String)> {
     let mut fenced = false;
     let mut lines = Vec::new();
@@ -36,7 +37,7 @@ fn prose(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// The targets of `[text](target)` and `[name]: target`.
+/// Returns the local targets of `[text](target)` and `[name]: target` links.
 fn targets(line: &str) -> Vec<String> {
     let inline = line
         .split("](")
@@ -63,10 +64,10 @@ fn fault(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
         resolve(folder, path)
     };
     let Some(path) = path else {
-        return Some("leads out of the repository".to_owned());
+        return Some("the link points outside the repository".to_owned());
     };
     if !tree.holds(&path) {
-        return Some(format!("there is no {path}"));
+        return Some(format!("{path} does not exist"));
     }
     let document = tree
         .file(&path)
@@ -77,7 +78,8 @@ fn fault(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
     (!known).then(|| format!("{path} has no heading #{heading}"))
 }
 
-/// `docs` and `../a.md` give `a.md`; a path above the root gives nothing.
+/// Resolves `path` relative to `folder`. For example, `docs` and `../a.md` resolve to `a.md`.
+/// Returns `None` for a path above the repository root.
 fn resolve(folder: &str, path: &str) -> Option<String> {
     let from = if path.starts_with('/') { "" } else { folder };
     let mut parts: Vec<&str> = from.split('/').filter(|part| !part.is_empty()).collect();
@@ -93,7 +95,7 @@ fn resolve(folder: &str, path: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// The anchors that code hosts give to headings.
+/// Returns the anchors that code hosting sites generate for the headings in `text`.
 fn headings(text: &str) -> Vec<String> {
     let mut fenced = false;
     let mut anchors = Vec::new();
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_a_file_or_folder_that_is_there_has_no_finding() {
+    fn valid_links_have_no_findings() {
         let links = "[b](b.md) [p](../proto) [x](../proto/x.proto) [h](b.md#the-one-house) [r](/docs/b.md)\n";
         assert_eq!(found(links), []);
         assert_eq!(
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_nothing_is_found() {
+    fn broken_links_are_reported() {
         assert_eq!(found("# A\n[c](c.md)\n"), [(2, "link")]);
         assert_eq!(found("[c](../../c.md)\n"), [(1, "link")]);
         assert_eq!(found("[b](b.md#the-other-house)\n"), [(1, "link")]);
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn code_is_not_a_link() {
+    fn links_inside_code_are_ignored() {
         assert_eq!(found("`[c](c.md)`\n```\n[c](c.md)\n```\n"), []);
     }
 }

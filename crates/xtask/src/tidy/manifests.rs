@@ -1,22 +1,24 @@
-//! Manifests: each crate takes the lints of the workspace; locked packages come from the public registries.
-//! Promise: reads the manifest of every crate, `Cargo.lock` and `package-lock.json`.
-//! Not here: who may depend on whom (`layers`); licences and bans (`deny.toml`).
+//! Checks that every crate inherits the workspace's lints and package fields, and that locked
+//! packages come from the public registries.
+//!
+//! Reads each crate's manifest, `Cargo.lock` and `package-lock.json`. Dependencies between crates
+//! are checked by `layers`. Licenses and bans are configured in `deny.toml`.
 
 use toml::{Table, Value};
 
 use crate::finding::Finding;
 use crate::tree::{TextFile, Tree, file_name};
 
-/// The one source of locked crates: crates.io, by the name that cargo gives it.
+/// Cargo's source ID for crates.io, the only source allowed in `Cargo.lock`.
 const CRATES_IO: &str = "registry+https://github.com/rust-lang/crates.io-index";
-/// Fields of `[package]` that every crate takes from the workspace.
+/// The `[package]` fields that every crate must inherit from the workspace.
 const SHARED_FIELDS: &[&str] = &["version", "edition", "rust-version", "license", "publish"];
 
-/// All findings in manifests and lock files.
+/// Checks all manifests and lock files in the tree.
 pub fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for file in tree.files() {
         match file_name(&file.path) {
-            // The root has the workspace's own.
+            // The root manifest defines the workspace settings, so it is skipped.
             "Cargo.toml" if file.path != "Cargo.toml" => check_manifest(file, findings),
             "Cargo.lock" => check_cargo_lock(file, findings),
             "package-lock.json" => check_npm_lock(file, findings),
@@ -32,7 +34,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
             findings.push(Finding::whole(
                 &file.path,
                 "manifest",
-                format!("does not parse: {error}"),
+                format!("invalid TOML: {error}"),
             ));
             return;
         }
@@ -50,7 +52,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
             findings.push(Finding::whole(
                 &file.path,
                 "manifest",
-                format!("write `{field}.workspace = true`"),
+                format!("set `{field}.workspace = true`"),
             ));
         }
     }
@@ -70,7 +72,8 @@ fn check_cargo_lock(file: &TextFile, findings: &mut Vec<Finding>) {
         };
         if source.trim_matches('"') != CRATES_IO {
             let text =
-                format!("{source}: take the crate from crates.io, or publish it there first");
+                format!("unsupported source {source}: use the crate from crates.io, publishing it there \
+                 first if needed");
             findings.push(Finding::at(&file.path, at + 1, "lock-source", text));
         }
     }
@@ -80,7 +83,8 @@ fn check_npm_lock(file: &TextFile, findings: &mut Vec<Finding>) {
     for (at, line) in file.text.lines().enumerate() {
         if line.trim_start().starts_with("\"resolved\"") {
             let text =
-                "drop it (`npm install --omit-lockfile-registry-resolved`): the checksum stays";
+                "remove the registry URL with `npm install --omit-lockfile-registry-resolved`; \
+                 the checksum is kept";
             findings.push(Finding::at(&file.path, at + 1, "lock-source", text));
         }
     }
@@ -100,12 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_that_takes_the_lints_of_the_workspace_has_no_finding() {
+    fn crate_that_inherits_workspace_settings_has_no_findings() {
         assert_eq!(found("crates/a/Cargo.toml", &good()), []);
     }
 
     #[test]
-    fn a_crate_without_the_lints_is_found() {
+    fn missing_workspace_lints_are_reported() {
         let bare = good().replace("[lints]\nworkspace = true\n", "");
         assert_eq!(found("crates/a/Cargo.toml", &bare), [(0, "manifest")]);
         let own = good().replace(
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_its_own_is_found() {
+    fn field_not_inherited_from_workspace_is_reported() {
         for field in SHARED_FIELDS {
             let own = good().replace(&format!("\n{field}.workspace = true"), "");
             assert_eq!(
@@ -132,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_from_elsewhere_is_found() {
+    fn source_other_than_crates_io_is_reported() {
         let lock = format!("[[package]]\nname = \"a\"\nsource = \"{CRATES_IO}\"\n");
         assert_eq!(found("Cargo.lock", &lock), []);
         assert_eq!(
@@ -142,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_in_the_npm_lock_is_found() {
+    fn registry_url_in_npm_lock_is_reported() {
         assert_eq!(
             found(
                 "a/package-lock.json",

@@ -1,23 +1,25 @@
-//! Planted bugs: nothing switches them on but the simulation's own feature, and the program that operators get is
-//! refused with them.
-//! Promise: reads `crates/*/Cargo.toml`, `Cargo.toml` and the first file of the program.
-//! Not here: the bugs (`mutants`), finding them (`sim`).
+//! Checks that mutants (deliberately injected bugs) cannot reach production.
+//!
+//! Only the simulation's own Cargo feature may enable them, and the `antiphon` binary must fail to
+//! compile when they are enabled. The check reads every `Cargo.toml` and the binary's `main.rs`.
+//! The `mutants` crate lists the mutants, and `sim` detects them.
 
 use toml::{Table, Value};
 
 use crate::finding::Finding;
 use crate::tree::{TextFile, Tree, file_name};
 
-/// The manifest with the one feature that may switch them on, and that feature.
+/// The manifest and name of the only feature that may enable mutants.
 const SWITCH: (&str, &str) = ("crates/sim/Cargo.toml", "mutants");
-/// The manifest of the crate that lists them: where it is, the program must be as well.
+/// The manifest of the `mutants` crate. If it exists, the binary must contain the compile-time
+/// guard.
 const LIST: &str = "crates/mutants/Cargo.toml";
-/// The program.
+/// The entry point of the production binary.
 const PROGRAM: &str = "crates/cli/src/main.rs";
-/// What refuses its build.
-const REFUSAL: &str = "const _: () = assert!(\n    !mutants::CAN_BE_PLANTED,";
+/// The compile-time assertion that fails the build when mutants are enabled.
+const REFUSAL: &str = "const _: () = assert!(\n    !mutants::MUTANTS_AVAILABLE,";
 
-/// All findings about planted bugs.
+/// Reports manifests that enable mutants, and a missing compile-time guard.
 pub fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for file in tree.files() {
         if file_name(&file.path) == "Cargo.toml" {
@@ -26,20 +28,20 @@ pub fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
     let refuses = |file: &TextFile| file.text.contains(REFUSAL);
     if tree.holds(LIST) && !tree.file(PROGRAM).is_some_and(refuses) {
-        let text = "assert at its top that `mutants::CAN_BE_PLANTED` is false, in a `const _`";
+        let text = "add a `const _` assertion at the top of this file that `mutants::MUTANTS_AVAILABLE` is false";
         findings.push(Finding::whole(PROGRAM, "planted", text));
     }
 }
 
 fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
-    // One that does not parse is a finding of `manifests`.
+    // The `manifests` lint reports invalid TOML.
     let Ok(manifest) = file.text.parse::<Table>() else {
         return;
     };
     for (section, value) in &manifest {
         if section != "package" && switches(file, &[section], value) {
             let text = format!(
-                "`[{section}]` switches planted bugs on: only the feature `{}` in {} may",
+                "`[{section}]` enables mutants: only the `{}` feature in {} may do that",
                 SWITCH.1, SWITCH.0
             );
             findings.push(Finding::whole(&file.path, "planted", text));
@@ -47,7 +49,8 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Whether a value below these keys switches planted bugs on where it may not.
+/// Returns true if `value`, found at the TOML path `keys`, enables mutants where that is not
+/// allowed.
 fn switches(file: &TextFile, keys: &[&str], value: &Value) -> bool {
     match value {
         Value::String(word) => {
@@ -76,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_feature_of_the_simulation_may_switch_them_on() {
+    fn simulation_feature_may_enable_mutants() {
         let switch = "[features]\nmutants = [\"mutants/planted\"]\n";
         assert_eq!(found(&[(SWITCH.0, switch)]), [""; 0]);
         let list = "[package]\nname = \"mutants\"\n[features]\nplanted = []\n";
@@ -87,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_switch_is_found() {
+    fn enabling_mutants_elsewhere_is_reported() {
         for manifest in [
             "[features]\ndefault = [\"mutants/planted\"]\n",
             "[features]\nmutants = [\"sim/mutants\"]\n",
@@ -102,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_does_not_refuse_them_is_found() {
+    fn missing_compile_time_guard_is_reported() {
         let list = "[package]\nname = \"mutants\"\n";
         assert_eq!(
             found(&[(LIST, list), (PROGRAM, "fn main() {}\n")]),

@@ -1,13 +1,13 @@
-//! Proto: each element of a schema has a comment above it.
-//! Promise: names each message, field, enum, value, oneof, service and rpc without one.
-//! Not here: names, packages and breaking changes, which buf checks in CI.
+//! Checks that every element of a protobuf schema has a comment above it.
 //!
-//! The reader goes line by line, which is enough for files in the usual layout; buf parses.
+//! Covers messages, fields, enums, enum values, oneofs, services and RPCs. The check scans line by
+//! line, which is sufficient for conventionally formatted files. In CI, buf parses the schemas
+//! fully and checks names, packages and breaking changes.
 
 use crate::finding::Finding;
 use crate::tree::TextFile;
 
-/// Starts of a line that declares nothing that a reader of the manual sees.
+/// Prefixes of lines that do not declare a documented element.
 const SILENT: &[&str] = &[
     "syntax",
     "package",
@@ -20,7 +20,7 @@ const SILENT: &[&str] = &[
     "{",
 ];
 
-/// Findings in one schema.
+/// Reports undocumented elements in one `.proto` file.
 pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     let mut commented = false;
     let mut ended = true;
@@ -38,7 +38,7 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
         }
         if ended && declares(line) && !commented {
             let text =
-                format!("`{line}` has no comment above it: say what it means, its unit and bounds");
+                format!("`{line}` has no comment above it: document its meaning, unit and range");
             findings.push(Finding::at(&file.path, at + 1, "proto-comment", text));
         }
         ended = line.is_empty() || ends_statement(line);
@@ -50,7 +50,7 @@ fn declares(line: &str) -> bool {
     !line.is_empty() && !SILENT.iter().any(|start| line.starts_with(start))
 }
 
-/// A field or rpc may run over several lines.
+/// Returns true if `line` ends a statement. A field or RPC may span several lines.
 fn ends_statement(line: &str) -> bool {
     let code = line.split("//").next().unwrap_or("").trim_end();
     code.ends_with([';', '{', '}'])
@@ -65,12 +65,12 @@ mod tests {
         END_UNSPECIFIED = 0;\n}\n\n// Offers.\nservice Offers {\n  // Takes it.\n  rpc Accept(A)\n    returns (B);\n}\n";
 
     #[test]
-    fn a_commented_schema_has_no_finding() {
+    fn documented_schema_has_no_findings() {
         assert_eq!(found("a.proto", GOOD), []);
     }
 
     #[test]
-    fn each_element_without_a_comment_is_found() {
+    fn each_undocumented_element_is_reported() {
         for (comment, line) in [
             ("// An offer.\n", 4),
             ("  // Its id.\n", 6),
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_belongs_to_the_next_line_alone() {
+    fn comment_applies_only_to_next_element() {
         let schema = "// An offer.\nmessage Offer {\n  // Its id.\n  string id = 1;\n  string agent = 2;\n}\n";
         assert_eq!(found("a.proto", schema), [(5, "proto-comment")]);
     }

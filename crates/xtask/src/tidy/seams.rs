@@ -1,14 +1,16 @@
-//! Seams: no code of a node reaches files, sockets or other processes by itself, or keeps what its process shares.
-//! Promise: the machine's own side of each seam is listed here; everything else that runs in a node, or in a client of the
-//! simulation, is looked at.
-//! Not here: clocks, threads and randomness, which clippy refuses by resolved path (`clippy.toml`).
+//! Checks that node code accesses files, sockets and processes only through injected interfaces,
+//! and keeps no mutable process-wide state.
+//!
+//! The real implementations of those interfaces are listed here and are exempt. All other code that
+//! runs in a node or a simulated client is checked. Clocks, threads and randomness are banned in
+//! `clippy.toml` instead.
 
 use crate::finding::Finding;
 use crate::rust_code::{RustCode, Token, TokenKind};
 use crate::tidy::is_test_file;
 use crate::tree::TextFile;
 
-/// Crates of which nothing runs in a node.
+/// Crates whose code never runs inside a node.
 const BESIDE_NODES: &[&str] = &[
     "crates/cli/",
     "crates/fuzz/",
@@ -17,15 +19,15 @@ const BESIDE_NODES: &[&str] = &[
     "crates/sim/",
     "crates/xtask/",
 ];
-/// The machine's side of a seam.
+/// The real implementations of the injected interfaces, which may access the operating system.
 const MACHINE: &[&str] = &[
-    "crates/client/src/seams.rs",
+    "crates/client/src/deps.rs",
     "crates/runtime/src/real/",
     "crates/store/src/archive/sled_index.rs",
 ];
-/// What tests alone switch on, for their whole process.
+/// A file that may keep process-wide state, because only tests enable it.
 const OF_TESTS: &str = "crates/domain/src/cell/defects.rs";
-/// Modules that reach past the seams.
+/// Modules that access the operating system directly.
 const REACHES: &[(&str, &str)] = &[
     ("std", "fs"),
     ("std", "process"),
@@ -34,10 +36,10 @@ const REACHES: &[(&str, &str)] = &[
     ("tokio", "process"),
     ("tokio", "signal"),
 ];
-/// Types by which something changes that is not owned; so do those whose name begins with `Atomic`.
+/// Types with interior mutability. Types whose names start with `Atomic` also count.
 const CHANGES: &[&str] = &["Mutex", "RwLock", "RefCell", "OnceCell", "OnceLock"];
 
-/// All findings in one file.
+/// Reports direct operating system access and mutable global state in one file.
 pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = file.path.as_str();
     let is_in = |places: &[&str]| places.iter().any(|place| path.starts_with(*place));
@@ -67,7 +69,8 @@ fn reaching(tokens: &[Token]) -> Found {
         for module in named(inside) {
             if REACHES.contains(&(root.text.as_str(), module.text.as_str())) {
                 let text = format!(
-                    "`{}::{}` passes by the seams, and a simulated node would reach the machine: use what `Env` hands in",
+                    "`{}::{}` accesses the operating system directly and bypasses the \
+                     simulation: use the interfaces in `Env`",
                     root.text, module.text
                 );
                 found.push((module.line, text));
@@ -81,7 +84,8 @@ fn is_colon(token: &Token) -> bool {
     token.text == ":"
 }
 
-/// What a path goes on with: one name, or each of a group.
+/// Returns the next segment of a path: a single name, or the first name of each item in a `{...}`
+/// group.
 fn named(tokens: &[Token]) -> Vec<&Token> {
     match tokens {
         [name, ..] if name.kind == TokenKind::Word => vec![name],
@@ -90,7 +94,7 @@ fn named(tokens: &[Token]) -> Vec<&Token> {
     }
 }
 
-/// The first name of each part of a group, up to its end.
+/// Returns the first name of each item in a `use` group, up to its closing brace.
 fn first_names(group: &[Token]) -> Vec<&Token> {
     let (mut depth, mut begins, mut names) = (0_usize, true, Vec::new());
     for token in group {
@@ -106,7 +110,8 @@ fn first_names(group: &[Token]) -> Vec<&Token> {
     names
 }
 
-/// Several nodes live in one process of the simulation: what one of them changes there the others would see.
+/// Finds mutable statics and thread-locals. The simulation runs several nodes in one process, so
+/// they would share that state.
 fn shared(tokens: &[Token]) -> Found {
     let mut found = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
@@ -117,14 +122,15 @@ fn shared(tokens: &[Token]) -> Found {
             _ => false,
         };
         if is_shared {
-            let text = "several nodes live in one process of the simulation: keep it in what the node owns";
+            let text = "the simulation runs several nodes in one process: move this global state into a \
+             value that the node owns";
             found.push((token.line, text.to_owned()));
         }
     }
     found
 }
 
-/// The name and the type of a static.
+/// Returns the tokens for the name and type of a static.
 fn declared(tokens: &[Token]) -> impl Iterator<Item = &Token> {
     tokens
         .iter()
@@ -143,7 +149,7 @@ mod tests {
     const NODE: &str = "crates/node/src/a.rs";
 
     #[test]
-    fn what_passes_by_a_seam_is_found_however_it_is_imported() {
+    fn direct_os_access_is_reported_for_every_import_style() {
         for code in [
             "use std::fs;\n",
             "use std::{fmt, fs, io};\n",
@@ -168,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_all_nodes_of_a_process_would_share_is_found_where_it_changes() {
+    fn mutable_global_state_is_reported() {
         for code in [
             "static NEXT: AtomicU64 = AtomicU64::new(0);\n",
             "pub static KNOWN: std::sync::Mutex<Vec<u8>> = B;\n",

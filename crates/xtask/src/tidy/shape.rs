@@ -1,24 +1,25 @@
-//! Shape: header, length and names of files, functions and types.
-//! Promise: one finding for each file, function, test module or name that breaks a limit.
-//! Not here: what the code calls (`calls`).
+//! Lints for module headers, file and function length, and vague names.
+//!
+//! Reports one finding for each file, function, test module or name that breaks a rule. Forbidden
+//! identifiers and macros are checked by `calls`.
 
 use crate::finding::Finding;
 use crate::rust_code::RustCode;
 use crate::tree::{TextFile, Tree, extension_of, file_name};
 
-/// One screen: a function that is read without scrolling is checked by eye.
+/// Maximum function length. A function that fits on one screen is easier to review.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Twice the length aimed for; past it the file has two subjects.
+/// Maximum file length, twice the target length. A longer file usually covers two subjects.
 const FILE_LINES_MAX: usize = 600;
-/// Past it the tests hide the code, and move to `x_test.rs`.
+/// Maximum length of an inline test module. Longer ones obscure the code and belong in `x_test.rs`.
 const TEST_MODULE_LINES_MAX: usize = 200;
 
-/// Parts of a name that say nothing about what the thing is.
+/// Vague words that are not allowed in type names.
 const EMPTY_TYPE_WORDS: &[&str] = &["Manager", "Helper", "Util", "Utils"];
-/// The same for modules and files.
+/// Vague words that are not allowed in module and file names.
 const EMPTY_MODULE_WORDS: &[&str] = &["manager", "managers", "helper", "helpers", "util", "utils"];
 
-/// Header and length of one Rust file.
+/// Checks the header and length of a Rust file.
 pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
     let path = &file.path;
     match file
@@ -31,33 +32,34 @@ pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
             path,
             1,
             "header",
-            "first line must be a `//!` header: owns, promises, not here",
+            "the first line must be a `//!` comment that describes the module",
         )),
         Some(subject) if subject.starts_with("Placeholder") => {
             findings.push(Finding::at(
                 path,
                 1,
                 "header",
-                "the header is a placeholder: say what the file owns",
+                "the module header is a placeholder: describe what the module does",
             ));
         }
         Some(_) => {}
     }
     let lines = file.text.lines().count();
     if lines > FILE_LINES_MAX {
-        let text = format!("{lines} lines, at most {FILE_LINES_MAX}: split it by subject");
+        let text = format!("the file has {lines} lines and the limit is {FILE_LINES_MAX}: split it by subject");
         findings.push(Finding::whole(path, "file-length", text));
     }
 }
 
-/// Lengths and names inside one Rust file.
+/// Checks function lengths, test module lengths and declared names in a Rust file.
 pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = &file.path;
     for function in &code.functions {
         let lines = function.lines.count();
         if lines > FUNCTION_LINES_MAX {
             let text = format!(
-                "`{}` has {lines} lines, at most {FUNCTION_LINES_MAX}: let the parent branch and children compute",
+                "`{}` has {lines} lines and the limit is {FUNCTION_LINES_MAX}: keep the control \
+                 flow here and extract the computations",
                 function.name
             );
             findings.push(Finding::at(
@@ -72,7 +74,8 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
         let lines = module.count();
         if lines > TEST_MODULE_LINES_MAX {
             let text = format!(
-                "test module has {lines} lines, at most {TEST_MODULE_LINES_MAX}: move it to `x_test.rs`"
+                "the test module has {lines} lines and the limit is {TEST_MODULE_LINES_MAX}: \
+                 move it to `x_test.rs`"
             );
             findings.push(Finding::at(path, module.first, "test-module-length", text));
         }
@@ -89,7 +92,7 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
     }
 }
 
-/// Names of Rust files and of the folders that hold them.
+/// Checks the names of Rust files and their directories for vague words.
 pub fn file_names(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.with_extension("rs") {
@@ -113,7 +116,7 @@ pub fn file_names(tree: &Tree) -> Vec<Finding> {
 }
 
 fn empty_name(name: &str, word: &str) -> String {
-    format!("`{name}`: `{word}` does not say what it is; use the noun of the domain")
+    format!("`{name}`: `{word}` is too vague; use a specific domain term")
 }
 
 fn empty_word(name: &str) -> Option<&'static str> {
@@ -129,7 +132,7 @@ fn empty_word(name: &str) -> Option<&'static str> {
         .copied()
 }
 
-/// `OfferQueue` as `Offer`, `Queue`.
+/// Splits a CamelCase name into words, for example `OfferQueue` into `Offer` and `Queue`.
 fn camel_parts(name: &str) -> impl Iterator<Item = &str> {
     let mut starts: Vec<usize> = name
         .char_indices()
@@ -145,13 +148,13 @@ mod tests {
     use super::*;
     use crate::tidy::fixture::{found, found_in_code};
 
-    /// A function of `lines` lines, its braces included.
+    /// Returns the source of a function that is `lines` lines long, including its braces.
     fn function(lines: usize) -> String {
         format!("fn long() {{\n{}}}\n", "    step();\n".repeat(lines - 2))
     }
 
     #[test]
-    fn a_file_without_a_header_is_found() {
+    fn missing_header_is_reported() {
         assert_eq!(found("a.rs", "fn a() {}\n"), [(1, "header")]);
         assert_eq!(found("a.rs", "\n//! Late.\n"), [(1, "header")]);
         assert_eq!(found("a.rs", "//! Placeholder.\n"), [(1, "header")]);
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_may_have_seventy_lines_and_no_more() {
+    fn function_length_is_limited() {
         assert_eq!(found_in_code("a.rs", &function(FUNCTION_LINES_MAX)), []);
         assert_eq!(
             found_in_code("a.rs", &function(FUNCTION_LINES_MAX + 1)),
@@ -168,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn methods_and_default_methods_are_measured_too() {
+    fn length_limit_applies_to_methods_and_default_methods() {
         let method = format!(
             "struct A;\nimpl A {{\n{}}}\ntrait B {{\n{}}}\n",
             function(71),
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_have_six_hundred_lines_and_no_more() {
+    fn file_length_is_limited() {
         let file =
             |lines: usize| format!("//! Owns a.\n{}", "const A: u8 = 0;\n".repeat(lines - 1));
         assert_eq!(found("a.rs", &file(FILE_LINES_MAX)), []);
@@ -192,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_inline_test_module_is_found() {
+    fn long_inline_test_module_is_reported() {
         let module = |lines: usize| {
             format!(
                 "#[cfg(test)]\nmod tests {{\n{}}}\n",
@@ -207,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_name_is_found_in_types_modules_and_files() {
+    fn vague_names_are_reported_in_types_modules_and_files() {
         assert_eq!(
             found_in_code("a.rs", "struct OfferManager;\n"),
             [(2, "name")]
@@ -223,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn code_that_does_not_parse_is_found() {
+    fn syntax_error_is_reported() {
         assert_eq!(found_in_code("a.rs", "fn a( {}\n").len(), 1);
     }
 }

@@ -1,20 +1,21 @@
-//! Text: what no text file may hold, whatever its language.
-//! Promise: one finding for each line and rule.
-//! Not here: the code itself (`calls`), lock files' sources (`manifests`).
+//! Lints that apply to every text file, regardless of language.
 //!
-//! The refused words are put together from halves, so that this file does not refuse itself.
+//! Reports one finding per line and rule. Rust code is checked by `calls`, and lock file sources by
+//! `manifests`.
+//!
+//! The forbidden words are built with `concat!` so that this file passes its own check.
 
 use crate::finding::Finding;
 use crate::tree::{TextFile, extension_of};
 
-/// Marks of work left for later; later has a tracker.
+/// Markers for deferred work, which belongs in the issue tracker.
 const LATER: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
     concat!("X", "XX"),
 ];
 
-/// Words about how a text came about, not about the product.
+/// Words that describe how a text was produced instead of describing the product.
 const ABOUT_THE_WRITING: &[&str] = &[
     concat!("Cla", "ude"),
     concat!("L", "LM"),
@@ -22,7 +23,7 @@ const ABOUT_THE_WRITING: &[&str] = &[
     concat!("issue ", "#"),
 ];
 
-/// Folders of one machine. A path in the repository starts at its root.
+/// Machine-specific directories. Paths in the repository must be relative to its root.
 const MACHINE_FOLDERS: &[&str] = &[
     concat!("/", "work"),
     concat!("/", "root"),
@@ -30,7 +31,8 @@ const MACHINE_FOLDERS: &[&str] = &[
     concat!("/tmp/", "bash"),
 ];
 
-/// Hosts that packages are fetched from: the clients know theirs, and a mirror's name helps nobody.
+/// Package registry hosts. Package managers already know their hosts, and a hard-coded mirror does
+/// not work for other users.
 const PACKAGE_HOSTS: &[&str] = &[
     concat!("registry.", "npmjs.org"),
     concat!("registry.", "yarnpkg.com"),
@@ -42,10 +44,10 @@ const PACKAGE_HOSTS: &[&str] = &[
     concat!("proxy.", "golang.org"),
 ];
 
-/// Texts of others, kept as they came.
+/// Third-party files that are kept unmodified and not checked.
 const VERBATIM: &[&str] = &["LICENSE"];
 
-/// All findings in one file's text.
+/// Runs all text lints on one file.
 pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     if VERBATIM.contains(&file.path.as_str()) {
         return;
@@ -60,7 +62,7 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
         findings.push(Finding::whole(
             &file.path,
             "last-line",
-            "end the last line with a line break",
+            "add a newline at the end of the file",
         ));
     }
 }
@@ -70,18 +72,18 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     let mut add = |rule, text: String| faults.push((rule, text));
     let content = line.strip_suffix('\r').unwrap_or(line);
     if content.len() < line.len() {
-        add("line-ending", "CRLF: end lines with LF".to_owned());
+        add("line-ending", "use LF line endings instead of CRLF".to_owned());
     }
     if content.ends_with([' ', '\t']) {
-        add("trailing-space", "remove the space at the end".to_owned());
+        add("trailing-space", "remove the trailing whitespace".to_owned());
     }
     if rust && content.contains('\t') {
-        add("tab", "indent with spaces, write \\t in strings".to_owned());
+        add("tab", "indent with spaces, and use \\t in strings".to_owned());
     }
     if let Some(mark) = LATER.iter().find(|mark| holds_word(content, mark)) {
         add(
             "later",
-            format!("`{mark}`: do it now, or write it down where work is planned"),
+            format!("`{mark}`: do the work now, or record it in the issue tracker"),
         );
     }
     if let Some(word) = ABOUT_THE_WRITING
@@ -90,7 +92,7 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     {
         add(
             "word",
-            format!("`{word}`: say what holds for the product, not how the text came about"),
+            format!("`{word}`: describe the product, not how the text was produced"),
         );
     }
     if let Some(folder) = MACHINE_FOLDERS
@@ -99,19 +101,19 @@ fn faults(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     {
         add(
             "machine-path",
-            format!("`{folder}` is a folder of one machine: start at the root of the repository"),
+            format!("`{folder}` is a machine-specific directory: use a path relative to the repository root"),
         );
     }
     if let Some(host) = PACKAGE_HOSTS.iter().find(|host| content.contains(**host)) {
         add(
             "package-host",
-            format!("`{host}`: name the package, its client knows the host"),
+            format!("`{host}`: refer to the package by name, without the registry host"),
         );
     }
     faults
 }
 
-/// Whether `word` stands by itself: no letter or digit right before or after.
+/// Returns true if `line` contains `word` as a whole word.
 fn holds_word(line: &str, word: &str) -> bool {
     let ends_in_letter = word.ends_with(|c: char| c.is_ascii_alphanumeric());
     line.match_indices(word).any(|(at, _)| {
@@ -121,7 +123,8 @@ fn holds_word(line: &str, word: &str) -> bool {
     })
 }
 
-/// Whether `folder` starts a path in the line, rather than following another part of one.
+/// Returns true if a path in `line` starts with `folder`. A match in the middle of a path does not
+/// count.
 fn holds_folder(line: &str, folder: &str) -> bool {
     line.match_indices(folder).any(|(at, _)| {
         let before = line[..at].ends_with(|c: char| is_word_part(c) || "./-}*)".contains(c));
@@ -148,10 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn each_mark_of_later_work_is_found() {
+    fn deferred_work_markers_are_reported() {
         for mark in LATER {
             assert_eq!(
-                found_in_prose(&format!("{mark}: mend this")),
+                found_in_prose(&format!("{mark}: fix this")),
                 [(2, "later")],
                 "{mark}"
             );
@@ -169,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn each_word_about_the_writing_is_found() {
+    fn authoring_words_are_reported() {
         for word in ABOUT_THE_WRITING {
             assert_eq!(
                 found_in_prose(
@@ -184,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_machine_folder_is_found_and_a_relative_path_is_not() {
+    fn machine_specific_paths_are_reported_but_relative_paths_are_not() {
         for folder in MACHINE_FOLDERS {
             assert_eq!(
                 found("a.sh", &format!("cd {folder}/main\n")),
@@ -209,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn each_package_host_is_found_and_documentation_is_not() {
+    fn registry_hosts_are_reported_but_documentation_links_are_not() {
         for host in PACKAGE_HOSTS {
             assert_eq!(
                 found_in_prose(&format!("from https://{host}/a")),
@@ -224,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn spaces_tabs_and_line_ends_are_checked() {
+    fn whitespace_and_line_endings_are_checked() {
         assert_eq!(found_in_prose("end "), [(2, "trailing-space")]);
         assert_eq!(found_in_prose("end\r"), [(2, "line-ending")]);
         assert_eq!(
@@ -240,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_licence_is_kept_as_it_came() {
+    fn license_file_is_exempt() {
         assert_eq!(found("LICENSE", "words \n"), []);
     }
 }

@@ -1,13 +1,15 @@
-//! Waivers: a comment that lets one line break one rule, with a reason.
-//! Promise: only some rules can be waived, a waiver needs a reason, and one that waives nothing is a finding.
-//! Not here: the rules.
+//! Waivers: comments that exempt one line from one tidy rule.
 //!
-//! Written as a comment, `tidy: allow(sleep) the reason`, on the line itself or the line above.
+//! Only some rules can be waived. A waiver must give a reason, and an unused waiver is itself a
+//! finding.
+//!
+//! Write `tidy: allow(sleep) the reason` in a comment on the affected line or the line above.
 
 use crate::finding::Finding;
 use crate::tree::TextFile;
 
-/// Rules that can be waived: those where a machine cannot see the good reason.
+/// The rules that can be waived, because they have legitimate exceptions that the lint cannot
+/// recognize.
 const WAIVABLE: &[&str] = &["sleep", "test-purity"];
 
 struct Waiver {
@@ -17,7 +19,7 @@ struct Waiver {
     used: bool,
 }
 
-/// Drops what is waived, adds what is wrong with the waivers.
+/// Removes waived findings and adds a finding for each invalid or unused waiver.
 pub fn apply(file: &TextFile, findings: Vec<Finding>) -> Vec<Finding> {
     let mut waivers = read(&file.text);
     let mut left: Vec<Finding> = findings
@@ -69,11 +71,11 @@ fn fault(file: &TextFile, waiver: &Waiver) -> Option<Finding> {
     let text = if !WAIVABLE.contains(&waiver.rule.as_str()) {
         format!("`{}` cannot be waived", waiver.rule)
     } else if waiver.reason.is_empty() {
-        "a waiver says why, after the bracket".to_owned()
+        "a waiver needs a reason after the closing parenthesis".to_owned()
     } else if waiver.used {
         return None;
     } else {
-        "this waiver waives nothing: remove it".to_owned()
+        "unused waiver: remove it".to_owned()
     };
     Some(Finding::at(&file.path, waiver.line, "waiver", text))
 }
@@ -85,7 +87,7 @@ mod tests {
     const MARK: &str = concat!("// tidy:", " allow");
 
     #[test]
-    fn a_waiver_with_a_reason_covers_its_line_and_the_next() {
+    fn waiver_covers_its_own_line_and_the_next() {
         let above = format!("{MARK}(test-purity) the oracle is in floats\ntype A = f64;\n");
         let beside = format!("type A = f64; {MARK}(test-purity) the oracle is in floats\n");
         assert_eq!(found_in_code("crates/domain/src/a_test.rs", &above), []);
@@ -98,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiver_without_a_reason_or_a_use_is_found() {
+    fn unused_waiver_or_missing_reason_is_reported() {
         let bare = format!("type A = f64; {MARK}(test-purity)\n");
         assert_eq!(
             found_in_code("crates/domain/src/a_test.rs", &bare),

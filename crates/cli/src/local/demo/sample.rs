@@ -1,28 +1,29 @@
-//! The sample dialogues of `antiphon dev`, written for it: Chinese, English, German.
-//! Promise: account, language and topic are those of the sample floor plan.
-//! Not here: playing them (`super`).
+//! Sample dialogues written for `antiphon dev`, in Chinese, English and German.
+//!
+//! Their channel accounts, languages and topics match the sample routing configuration. The parent
+//! module plays them.
 
-/// Who says a turn.
+/// The speaker of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Customer,
     Agent,
 }
 
-/// One dialogue.
+/// A scripted conversation between a customer and an agent.
 pub struct Dialogue {
     pub account: &'static str,
     pub name: &'static str,
     pub language: &'static str,
     pub topic: &'static str,
-    /// What the customer writes first.
+    /// The customer's first message.
     pub opening: &'static str,
     pub turns: &'static [(Side, &'static str)],
 }
 
 use Side::{Agent, Customer};
 
-/// All of them.
+/// The dialogues that the demo cycles through.
 pub const DIALOGUES: &[Dialogue] = &[
     Dialogue {
         account: "web-cn",
@@ -125,12 +126,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_samples_fit_the_sample_floor_plan() {
+    fn samples_match_sample_routing_config() {
         let plan = include_str!("../../../../../deploy/floor.toml");
         let plan: toml::Table = plan.parse().unwrap();
         for dialogue in DIALOGUES {
             assert!(
-                plan["account"].get(dialogue.account).is_some(),
+                plan["channel_account"].get(dialogue.account).is_some(),
                 "{}",
                 dialogue.account
             );

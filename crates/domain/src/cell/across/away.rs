@@ -1,7 +1,9 @@
-//! Agents who are away from work of other cells.
-//! Promise: whoever holds units is told of by the agent's cell; whoever keeps work on hold takes none, and is asked about
-//! by the conversation's cell, for as long as coming or going would change something. So is who was lost and has the work still.
-//! Not here: what becomes of the work (`decide::across`).
+//! Presence tracking for agents who work on conversations of other cells.
+//!
+//! While an agent has a reservation, the agent's cell reports their absence. A conversation on hold
+//! has no reservation, so the conversation's cell polls for the agent's presence instead, for as
+//! long as a change would affect the conversation. It also polls for lost agents who were allowed
+//! to keep their conversations. `decide::cross_cell` decides what happens to the conversations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +15,22 @@ use crate::cell::transcript::HoldReason;
 use crate::ids::{AgentId, CellId, CellTime, LogIndex, OfferId, Session};
 use crate::plan::OnAgentLost;
 
-/// Agents whom one question names: more than a site has at work.
+/// Maximum number of agents in one presence query. This exceeds the number of agents on duty at a
+/// site.
 pub const ASKED_MAX: usize = 1_024;
 
-/// An agent of another cell for whom work is on hold, or who keeps it though lost.
+/// Identifies a remote agent and the session in which they own a conversation of this cell.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AskAgent {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The login with which the agent has the work.
+    /// The session in which the agent owns the conversation.
     pub session: Session,
 }
 
 impl State {
-    /// Agents of this cell who hold slots of others and are silent, logged out, logged in anew or off their shift, for each
-    /// of those cells.
+    /// Returns a presence report for each reserved local agent who is unresponsive, signed out, in
+    /// a newer session or off shift, paired with the cell that holds the reservations.
     pub(super) fn away(&self, now: CellTime) -> impl Iterator<Item = (CellId, AgentAway)> {
         let mut told = BTreeMap::<(CellId, AskAgent), Vec<OfferId>>::new();
         for offer in self
@@ -55,8 +58,11 @@ impl State {
         })
     }
 
-    /// What this cell has to say of one of its agents; one who is there is alive. Silence lasts while nothing is logged, so the
-    /// time is that of the leader's clock.
+    /// Returns the presence report for a local agent. An agent who is present is reported as
+    /// `Alive`.
+    ///
+    /// `now` comes from the leader's clock, because the agent's silence grows even while nothing is
+    /// logged.
     pub fn whereabouts(&self, asked: AskAgent, now: CellTime) -> AgentAway {
         let AskAgent { agent, session } = asked;
         let record = self.agents.get(&agent);
@@ -76,13 +82,13 @@ impl State {
         }
     }
 
-    /// The slots that other cells hold of an agent.
+    /// Returns the IDs of the reservations that other cells hold on an agent.
     pub(crate) fn slots_of(&self, name: &AgentId) -> impl Iterator<Item = OfferId> {
         let index = self.derived.agents.get(name);
         index.into_iter().flat_map(|index| &index.slots).copied()
     }
 
-    /// Whether an agent is away from any of these slots.
+    /// Returns true if the agent of any of these reservations is absent.
     pub(crate) fn is_away_from(&self, slots: &BTreeSet<OfferId>) -> bool {
         let mut slots = slots.iter().filter_map(|offer| self.across.slot(*offer));
         slots.any(|slot| self.is_away(slot))
@@ -96,8 +102,11 @@ impl State {
         })
     }
 
-    /// Agents of other cells for whom work is on hold that goes on when they come back, or goes to others when they leave; and
-    /// those who have kept their work though they were lost, which is told of again when they are lost another time.
+    /// Returns the remote agents whose presence this cell must poll, grouped by cell.
+    ///
+    /// These are agents with a conversation on hold that resumes when they return or is requeued
+    /// when they leave. Lost agents who kept their conversations are included too, so that a second
+    /// loss is reported again.
     pub(super) fn asked_about(&self) -> impl Iterator<Item = (CellId, Vec<AskAgent>)> {
         let mut asked = BTreeMap::<CellId, BTreeSet<AskAgent>>::new();
         let only_tells = self.only_tells_of_lost();
@@ -116,13 +125,14 @@ impl State {
         all.map(|(cell, asked)| (cell, asked.into_iter().take(ASKED_MAX).collect()))
     }
 
-    /// Whether a queue only tells of lost agents, by a plan that conversations may name. Few do, and then nobody is looked at.
+    /// Returns true if any queue in a retained routing configuration only notifies when an agent is
+    /// lost. Few queues do, so this check usually avoids scanning the agents.
     fn only_tells_of_lost(&self) -> bool {
         let mut queues = self.plans.values().flat_map(|plan| plan.queues.values());
         queues.any(|queue| queue.on_agent_lost == OnAgentLost::Notify)
     }
 
-    /// Whether somebody was told that the owner is lost.
+    /// Returns true if a conversation's owner has already been reported as lost.
     fn has_lost_guest(&self, index: LogIndex) -> bool {
         let found = self.conversations.get(&index);
         found.is_some_and(
@@ -130,8 +140,11 @@ impl State {
         )
     }
 
-    /// Whether a conversation on hold is not the customer's to go on with. One for which the agent's units are asked for hears
-    /// of the agent by the answer.
+    /// Returns true if a conversation on hold is waiting for its remote agent rather than for the
+    /// customer.
+    ///
+    /// Returns false while a request for the agent is pending, because its reply reports the
+    /// agent's presence.
     fn waits_for_guest(&self, index: LogIndex) -> bool {
         let Some(found) = self.conversations.get(&index) else {
             return false;

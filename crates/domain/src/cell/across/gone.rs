@@ -1,6 +1,9 @@
-//! A cell that is gone for good: what it can no longer say is logged in its place.
-//! Promise: by the same commands as if it had spoken, so that each slot which it held is free and nobody waits for its agents.
-//! Not here: which cells are gone (`control::given_up`), who logs it (`router`).
+//! Cleanup after another cell has been abandoned: generates the commands that it can no longer
+//! send.
+//!
+//! The commands are the same ones that the abandoned cell would have caused, so all of its
+//! reservations are released and no conversation keeps waiting for its agents. The control group
+//! records which cells are abandoned, and the `router` crate proposes the commands.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +13,10 @@ use crate::cell::state::State;
 use crate::ids::{AgentId, CellId, OfferId, Session};
 
 impl State {
-    /// What is to be logged here in the place of a cell that is gone. It stays due until it is logged, and may then make
-    /// more due.
+    /// Returns the commands to propose on behalf of an abandoned cell.
+    ///
+    /// Each command is returned until it has been applied, and applying it may make further
+    /// commands necessary.
     pub fn due_in_place_of(&self, gone: CellId) -> Vec<Command> {
         let ours = self.meta.cell;
         let claims = self.across.claims.get(&gone).map(|of_cell| &of_cell.live);
@@ -39,7 +44,8 @@ impl State {
         ended.chain(freed).chain(self.kept_for(gone)).collect()
     }
 
-    /// That agents have left for whom work is on hold here: nobody else can say so any more.
+    /// Returns commands that mark the abandoned cell's agents as gone if they have conversations on
+    /// hold here. No other cell can report this.
     fn kept_for(&self, gone: CellId) -> impl Iterator<Item = Command> {
         let guests = self.across.guests.values();
         let on_hold = guests.filter(|guest| guest.claim.is_none() && guest.cell == gone);
@@ -48,7 +54,8 @@ impl State {
         whose.filter_map(|(agent, session)| self.has_left(agent, session, Vec::new()))
     }
 
-    /// That an agent of whom the own cell can say nothing any more has left, where anything becomes of it.
+    /// Returns a command that marks a remote agent as gone, or `None` if it would have no effect.
+    /// Used when the agent's own cell can no longer report it.
     pub(super) fn has_left(
         &self,
         agent: &AgentId,

@@ -1,26 +1,26 @@
-//! Numbers that are remembered as ranges.
-//! Promise: as many rows as there are gaps, whatever the order in which numbers come.
-//! Not here: what is numbered (`across`).
+//! A set of integers stored as ranges, used to track released request numbers.
+//!
+//! Memory use depends only on the number of gaps, regardless of insertion order.
 
 use std::collections::BTreeMap;
 
-/// Numbers as ranges that do not touch: first and last.
+/// A set of integers stored as inclusive ranges that neither overlap nor touch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Ranges(BTreeMap<u64, u64>);
 
 impl Ranges {
-    /// Whether a number is in one of them.
+    /// Returns true if the set contains `n`.
     pub fn contains(&self, n: u64) -> bool {
         let before = self.0.range(..=n).next_back();
         before.is_some_and(|(_, last)| n <= *last)
     }
 
-    /// Adds a number.
+    /// Adds `n` to the set.
     pub fn add(&mut self, n: u64) {
         self.add_range(n, n);
     }
 
-    /// Adds all numbers from the first to the last.
+    /// Adds all numbers from `first` to `last`, inclusive.
     pub fn add_range(&mut self, mut first: u64, mut last: u64) {
         let reach = last.saturating_add(1);
         while let Some((from, to)) = self.0.range(..=reach).next_back() {
@@ -34,7 +34,7 @@ impl Ranges {
         self.0.insert(first, last);
     }
 
-    /// Forgets all numbers below this one.
+    /// Removes all numbers lower than `below`.
     pub fn forget_below(&mut self, below: u64) {
         while let Some((first, last)) = self.0.first_key_value().map(|(a, b)| (*a, *b)) {
             if first >= below {
@@ -47,17 +47,17 @@ impl Ranges {
         }
     }
 
-    /// First and last of each.
+    /// Returns the first and last number of each range, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
         self.0.iter().map(|(first, last)| (*first, *last))
     }
 
-    /// How many there are.
+    /// Returns the number of ranges.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_grow_together_and_are_forgotten_from_below() {
+    fn ranges_merge_and_are_trimmed_from_below() {
         let mut ranges = Ranges::default();
         for n in [5, 3, 9, 4, 8] {
             ranges.add(n);

@@ -1,7 +1,9 @@
-//! What two cells have in common, compared; and agents whose cell nobody hears.
-//! Promise: nothing follows while both cells know the same, however late an answer is; what one of them has lost with a part of
-//! its log, the other gives up, by the commands with which it would have ended.
-//! Not here: asking, and for how long a cell was silent (`router`).
+//! Reconciles the work that two cells share, and handles agents whose cell is unreachable.
+//!
+//! While both cells agree, reconciliation produces no commands, however late a reply arrives. If
+//! one cell has lost part of its log, the other ends the affected work with the commands that would
+//! normally end it. The `router` crate sends the queries and tracks how long a cell has been
+//! unreachable.
 
 use std::collections::BTreeMap;
 
@@ -12,33 +14,33 @@ use crate::cell::state::State;
 use crate::cell::transcript::{Author, HoldReason};
 use crate::ids::{AgentId, CellId, CellTime, OfferId};
 
-/// What a cell has in common with another one, as the numbers of claims.
+/// The work that a cell shares with one other cell, as request numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InCommon {
-    /// Its own claims, by the agents of the other cell whom they hold.
+    /// This cell's requests that have a reservation, grouped by the reserved remote agent.
     pub claims: BTreeMap<AskAgent, Vec<u64>>,
-    /// Claims of the other cell that hold its agents, or wait for one in its lines.
+    /// The other cell's requests that have a reservation here or wait in a queue here.
     pub slots: Vec<u64>,
 }
 
-/// What the other cell does not know of that.
+/// The part of a `SharedWork` list that the other cell has no record of.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Unknown {
-    /// Claims for which that agent has no units taken.
+    /// Requests for which the other cell has no reservation on the given agent.
     pub claims: Vec<u64>,
-    /// Claims that it does not have.
+    /// Reservations and queued requests for which the other cell has no open request.
     pub slots: Vec<u64>,
 }
 
 impl InCommon {
-    /// Whether there is nothing to ask about.
+    /// Returns true if there is nothing to reconcile.
     pub fn is_empty(&self) -> bool {
         self.claims.is_empty() && self.slots.is_empty()
     }
 }
 
 impl SlotsFor {
-    /// The first claim of the other cell that still holds something here.
+    /// Returns the lowest number among the other cell's reservations and queued requests.
     pub(crate) fn first_held(&self) -> Option<u64> {
         let taken = self.live.keys().next();
         taken
@@ -50,14 +52,15 @@ impl SlotsFor {
 }
 
 impl Slot {
-    /// Whether it was taken for what is asked for under its number: a cell that has lost a part of its log counts anew.
+    /// Returns true if the reservation was made for these criteria. The request number alone is not
+    /// enough, because a cell that lost part of its log reuses numbers.
     pub(super) fn is_for(&self, needs: &Needs) -> bool {
         (self.conversation, &self.channel) == (needs.conversation, &needs.channel)
     }
 }
 
 impl State {
-    /// What this cell has in common with another one.
+    /// Returns the work that this cell shares with `other`.
     pub fn in_common_with(&self, other: CellId) -> InCommon {
         let slots = self.across.slots.get(&other).into_iter();
         let slots = slots.flat_map(|of_cell| of_cell.live.keys().chain(of_cell.in_line.keys()));
@@ -67,8 +70,10 @@ impl State {
         }
     }
 
-    /// What of it this cell does not know, when another one asks. An old state would not know what is new, so the reader is a
-    /// leader whom a quorum has just confirmed.
+    /// Returns the part of another cell's shared work that this cell has no record of.
+    ///
+    /// A stale state would report recent work as unknown, so call this only on a leader that a
+    /// quorum has just confirmed.
     pub fn unknown_of(&self, asking: CellId, asked: &InCommon) -> Unknown {
         let slots = self.across.slots.get(&asking);
         let claims = self.across.claims.get(&asking);
@@ -89,15 +94,15 @@ impl State {
         }
     }
 
-    /// What is to be logged here because another cell does not know of it: work whose agent has no units taken there goes to
-    /// others, and units that nobody there holds are free.
+    /// Returns the commands that end work that `other` has no record of. Conversations whose remote
+    /// agent has no reservation are requeued, and reservations without a request are released.
     pub fn due_without(&self, other: CellId, unknown: &Unknown) -> Vec<Command> {
         let ours = self.meta.cell;
         let InCommon { claims, slots } = self.in_common_with(other);
         let lost = claims.into_iter().filter_map(|(whose, mut held)| {
             held.retain(|n| unknown.claims.contains(n));
             let offers = numbered((ours, other), &held);
-            // Whoever has lost nothing keeps what is on hold, too.
+            // An agent who lost no reservation also keeps their conversations on hold.
             (!offers.is_empty()).then(|| self.has_left(&whose.agent, whose.session, offers))?
         });
         let freed = slots.into_iter().filter(|n| unknown.slots.contains(n));
@@ -109,21 +114,25 @@ impl State {
         lost.chain(freed).collect()
     }
 
-    /// Whether work is kept here for agents of another cell, who hold no units for it.
+    /// Returns true if this cell must poll the presence of any agent of `other`, for example for a
+    /// conversation on hold.
     pub fn waits_for(&self, other: CellId) -> bool {
         !self.kept_on(other).is_empty()
     }
 
-    /// Agents of another cell for whom work is kept.
+    /// Returns the agents of `other` whose presence this cell must poll.
     fn kept_on(&self, other: CellId) -> Vec<AskAgent> {
         let mut kept = self.asked_about();
         let of_cell = kept.find(|(cell, _)| *cell == other);
         of_cell.map(|(_, whose)| whose).unwrap_or_default()
     }
 
-    /// What is to be logged here in the place of a cell that was heard last at `heard_at`: nobody else can say that its agents
-    /// are lost. Whoever accepts, writes or holds here is there, and the usual time of each queue holds: it is not the agent's
-    /// fault, nor that of the agent's site.
+    /// Returns the commands that mark the agents of an unreachable cell as lost, since that cell
+    /// cannot report it.
+    ///
+    /// An agent's silence is measured from the last contact with their cell, or from their last
+    /// accept, message or hold here if that is later. Each queue's normal timeout applies, and the
+    /// loss is not counted against the agent or their site.
     pub fn due_with_silent(
         &self,
         silent: CellId,
@@ -150,7 +159,7 @@ impl State {
         lost.map(Command::AgentAway).collect()
     }
 
-    /// When an agent of another cell last did something here with a login.
+    /// Returns the time of a remote agent's last action in this cell within the given session.
     fn guest_acted_at(&self, whose: &AskAgent) -> CellTime {
         let index = self.derived.agents.get(&whose.agent).into_iter();
         let has = index.flat_map(|found| &found.conversations);
@@ -163,7 +172,7 @@ impl State {
         acted_at.unwrap_or_default()
     }
 
-    /// Claims that hold agents of another cell, by whom they hold.
+    /// Returns the numbers of the requests that have a reservation in `other`, grouped by agent.
     fn held_on(&self, other: CellId) -> BTreeMap<AskAgent, Vec<u64>> {
         let mut by_guest = BTreeMap::<AskAgent, Vec<u64>>::new();
         let claims = self.across.claims.get(&other).into_iter();
@@ -181,7 +190,7 @@ impl State {
     }
 }
 
-/// The claims of one cell on another with these numbers.
+/// Builds the IDs of one cell's requests to another from their numbers.
 fn numbered((cell, agent_cell): (CellId, CellId), numbers: &[u64]) -> Vec<OfferId> {
     let offer = |n: &u64| OfferId {
         cell,
@@ -191,7 +200,7 @@ fn numbered((cell, agent_cell): (CellId, CellId), numbers: &[u64]) -> Vec<OfferI
     numbers.iter().map(offer).collect()
 }
 
-/// When an agent last accepted a conversation, put it on hold or wrote in it.
+/// Returns the last time that an agent accepted a conversation, put it on hold or wrote in it.
 fn acted_at(conversation: &Conversation, agent: &AgentId) -> CellTime {
     let taken_at = match &conversation.phase {
         Phase::Active(active) => active.since,

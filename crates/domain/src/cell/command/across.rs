@@ -1,6 +1,7 @@
-//! What can be asked of a cell about work that it shares with others.
-//! Promise: proposed by leaders alone; each says the same again without harm.
-//! Not here: what claims and slots are (`cell::across`).
+//! Commands for cross-cell routing.
+//!
+//! Only leaders propose these commands, and all of them are idempotent. See `cell::cross_cell` for
+//! the protocol.
 
 use std::sync::Arc;
 
@@ -9,63 +10,69 @@ use crate::cell::across::{ClaimAnswer, Needs, SlotEnd};
 use crate::cell::choice::Choice;
 use crate::ids::{AgentId, CellId, ConversationId, OfferId, Session};
 
-/// Wants an agent of another cell for waiting work.
+/// The command that starts a remote agent request for a waiting conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartClaim {
-    /// The conversation.
+    /// The ID of the waiting conversation.
     pub conversation: ConversationId,
-    /// The cell that is asked.
+    /// The cell to request an agent from.
     pub agent_cell: CellId,
-    /// Where nobody is free it waits for an agent there, in the line of that cell; else it comes back.
+    /// Whether the request waits in that cell's queue if no agent is available. Otherwise it is
+    /// refused.
     pub in_line: bool,
-    /// Why that cell; `None` where it is the cell of the one agent for whom the conversation waits.
+    /// Why that cell was selected, or `None` if the conversation waits for a specific agent of that
+    /// cell.
     pub choice: Option<Arc<Choice>>,
 }
 
-/// What the agent's cell said.
+/// The command that records the other cell's reply to a remote agent request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimAnswered {
-    /// The claim.
+    /// The ID of the remote agent request.
     pub offer: OfferId,
-    /// The answer.
+    /// The reply from the agent's cell.
     pub answer: ClaimAnswer,
 }
 
-/// Wants an agent of this cell.
+/// The command that reserves a local agent for another cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reserve {
-    /// The claim; a repeat gets the same answer.
+    /// The ID of the remote agent request. A repeated request gets the same reply.
     pub offer: OfferId,
-    /// Every claim of that cell on this one with a lower number is settled.
+    /// Every request from that cell to this one with a lower number has been released.
     pub settled_below: u64,
-    /// What the conversation needs.
+    /// The criteria that the agent must meet.
     pub needs: Needs,
 }
 
-/// No longer holds an agent of this cell.
+/// The command that releases another cell's reservation on a local agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settle {
-    /// The claim.
+    /// The ID of the remote agent request.
     pub offer: OfferId,
-    /// How it ended.
+    /// How the reservation ended.
     pub end: SlotEnd,
 }
 
-/// An agent of another cell, who holds slots for conversations of this one or keeps some on hold, is away or back.
+/// A presence report for a remote agent who is reserved for conversations of this cell or has some
+/// on hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentAway {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// The login for which the slots were given; another one may be in force by now.
+    /// The session for which the reservations were made. The agent may have a newer session by now.
     pub session: Session,
-    /// The claims that hold the slots; work on hold has none.
+    /// The IDs of the affected remote agent requests. Conversations on hold have none.
     pub offers: Vec<OfferId>,
-    /// Suspect, lost, or gone: logged out, or logged in anew. Alive says that the agent is there.
+    /// The agent's lease state. `Gone` means that the agent signed out or started a new session,
+    /// and `Alive` that they are present.
     pub state: LeaseState,
-    /// For how long the agent has been silent, in milliseconds, with what leaders' starts have given.
+    /// How long the agent has been silent, in milliseconds, excluding the grace time granted after
+    /// leader changes.
     pub silent_ms: u64,
-    /// Silent by our fault (no connection to the client's edge): counts against nobody.
+    /// Whether an outage on our side (no connection to the client's edge) caused the silence. If
+    /// so, it is not counted against the agent.
     pub our_fault: bool,
-    /// Gone because the shift is over.
+    /// Whether the agent is gone because their shift ended.
     pub off_shift: bool,
 }

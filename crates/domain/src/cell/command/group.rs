@@ -1,29 +1,32 @@
-//! A supervisor puts an agent into another group for now.
-//! Promise: what an agent's group changes of the profile is said here, and nothing else of it changes.
-//! Not here: how long it lasts (`evolve::people`), whether a supervisor may (`decide::agent`).
+//! Temporary reassignment of an agent's team, pool or skills by a supervisor.
+//!
+//! This module defines which parts of the agent's profile a reassignment changes. `decide::agent`
+//! validates the command, and `evolve` ends the reassignment when it expires.
 
 use std::collections::BTreeMap;
 
 use crate::ids::{AgentId, RequestId, SkillId, StaffId};
 use crate::plan::{AgentPlan, Level, Pool};
 
-/// Skills whose level one group changes.
+/// Maximum number of skill levels that one reassignment may change.
 pub const GROUP_SKILLS_MAX: usize = 16;
 
-/// What queues know an agent by, where it differs from the floor plan. Languages, site, capacity and who works for an outsourcer are
-/// facts that nobody's word changes.
+/// An agent's team, pool and skills, where they differ from the routing configuration. Languages,
+/// site, capacity and outsourcer status cannot be overridden.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
-    /// The team; empty leaves that of the plan.
+    /// The team. An empty string keeps the configured team.
     pub team: String,
-    /// The pool; `None` leaves that of the plan.
+    /// The pool. `None` keeps the configured pool.
     pub pool: Option<Pool>,
-    /// Levels of skills, 0 for none; all others are as the plan has them.
+    /// The skill levels to override, where 0 removes the skill. Other skills keep their configured
+    /// level.
     pub skills: BTreeMap<SkillId, Level>,
 }
 
 impl Group {
-    /// This group for somebody who is in an earlier one: what it leaves out is as it was there.
+    /// Merges this assignment over an earlier one. Fields that it leaves unset keep their earlier
+    /// values.
     #[must_use]
     pub(crate) fn after(self, earlier: &Self) -> Self {
         let mut skills = earlier.skills.clone();
@@ -38,7 +41,7 @@ impl Group {
         }
     }
 
-    /// An agent's profile in this group.
+    /// Returns an agent's profile with this assignment applied.
     pub(crate) fn of(&self, plan: &AgentPlan) -> AgentPlan {
         let mut profile = plan.clone();
         if !self.team.is_empty() {
@@ -53,18 +56,19 @@ impl Group {
     }
 }
 
-/// Puts an agent into a group until the login ends or the next floor plan comes into force. One that changes nothing puts the
-/// agent back.
+/// The command that reassigns an agent until their session ends or the next routing configuration
+/// is activated. An assignment that changes nothing restores the configured profile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetGroup {
-    /// Who; logged in.
+    /// The agent to reassign, who must be signed in.
     pub agent: AgentId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who does it.
+    /// The supervisor who reassigns the agent.
     pub staff: StaffId,
-    /// The group; what it leaves out is as an earlier act has made it.
+    /// The new assignment. Fields that it leaves unset keep their values from any earlier
+    /// reassignment.
     pub group: Group,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub why: String,
 }

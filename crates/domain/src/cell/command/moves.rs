@@ -1,28 +1,31 @@
-//! What can be asked of a cell about customers and agents who change the cell that answers for them.
-//! Promise: proposed by leaders alone; each says the same again without harm.
-//! Not here: who belongs where (`control::home`).
+//! Commands that migrate customers and agents between cells.
+//!
+//! Only leaders propose these commands, and all of them are idempotent. The control group decides
+//! which cell each customer and agent belongs to.
 
 use crate::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 
-/// Customers in one `TakeRegion`: with the longest names 1 MiB.
+/// Maximum number of customers in one `TakeRegion` command. With the longest IDs, this is 1 MiB.
 pub const CUSTOMERS_MAX: usize = 2_048;
 
-/// Gives a cell the customers of a region.
+/// The command that transfers the customers of a region to this cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeRegion {
-    /// The region.
+    /// The region being transferred.
     pub region: SiteId,
-    /// The cell that had them. It begins nothing new for them any more.
+    /// The region's previous cell, which no longer starts conversations for its customers.
     pub from: CellId,
-    /// Those who may have something open there, or an answer to ask for again; at most `CUSTOMERS_MAX`.
+    /// Customers who may have an open conversation or an idempotency record in the previous cell,
+    /// at most `CUSTOMERS_MAX`.
     pub customers: Vec<(AccountId, CustomerKey)>,
-    /// Nobody is missing any more: from now on they begin here.
+    /// Whether this is the last batch. After it, the region's customers start conversations here.
     pub whole: bool,
 }
 
-/// Lets agents go who are free.
+/// The command that hands signed-out agents with no work to another cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GiveAgents {
-    /// Who, each with the seat that ends: a login under it, or under an older one, is refused from then on.
+    /// The agents, each with the placement that ends. Later sign-ins under that placement or an
+    /// older one are refused.
     pub agents: Vec<(AgentId, LogIndex)>,
 }

@@ -1,6 +1,7 @@
-//! The opening of a conversation, with what the leader adds to it.
-//! Promise: who opens says only what differs from a customer who asks for nothing.
-//! Not here: where it goes.
+//! The command that opens a conversation, including the routing inputs that the leader adds.
+//!
+//! `Open::new` provides defaults, so callers set only the fields they need. `decide::intake`
+//! chooses the queue.
 
 use std::fmt;
 
@@ -11,55 +12,59 @@ use crate::ids::{
 };
 use crate::plan::{CustomerAttribute, Urgency};
 
-/// Opens a conversation.
+/// The command that opens a conversation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Open {
-    /// Id of the request, and of the first message if there is one.
+    /// The idempotency key of the request. Also the ID of the first message, if there is one.
     pub request_id: RequestId,
-    /// The channel account.
+    /// The channel account that the customer contacted.
     pub account: AccountId,
-    /// The customer on that account.
+    /// The customer's key on that account.
     pub customer: CustomerKey,
-    /// The customer's name for agents to read, may be empty.
+    /// The customer's name as shown to agents. May be empty.
     pub display_name: String,
-    /// The site whose edge took the call.
+    /// The site of the edge that received the request.
     pub site: SiteId,
-    /// The queue that is asked for; `None` uses the plan's intake table.
+    /// The requested queue, or `None` to use the intake table of the routing configuration.
     pub queue: Option<QueueId>,
     /// The customer's language.
     pub language: Option<LanguageId>,
-    /// Topics, at most 16.
+    /// The conversation's topics, at most 16.
     pub topics: Vec<String>,
-    /// What else the client says of the customer, at most 16.
+    /// Customer attributes supplied by the client, at most 16.
     pub attributes: Vec<CustomerAttribute>,
-    /// Boost in milliseconds beside what the floor plan gives; the queue caps the sum.
+    /// A queue boost in milliseconds, added to any boost from the routing configuration. The queue
+    /// caps the total.
     pub boost_ms: u64,
-    /// Whether a bot speaks first.
+    /// Whether a bot handles the conversation first.
     pub bot_first: bool,
-    /// The first message.
+    /// The customer's first message, if any.
     pub body: Option<Body>,
-    /// When the client says that it was written, Unix milliseconds, 0 for unknown.
+    /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
-    /// Which client made it.
+    /// The client device that sent the message.
     pub instance: Option<Instance>,
-    /// The customer's last conversation by the archive, for a customer whom the state does not know.
+    /// The customer's last conversation according to the archive, for a customer who has no record
+    /// in the state.
     pub previous: Option<ConversationId>,
-    /// The cell that had the customer before has answered that nothing is open there.
+    /// The customer's previous cell, if it has confirmed that the customer has no open conversation
+    /// there.
     pub free_in: Option<CellId>,
-    /// The queue to which it would go is closed, by the leader's clock.
+    /// Set if the target queue is outside its opening hours according to the leader's clock.
     pub closed: Option<Box<OutOfHours>>,
-    /// What the first message says, as the leader has read it.
+    /// The intake rules that the first message matches, as classified by the leader.
     pub says: Option<Box<Says>>,
-    /// What the company's own service says of it.
+    /// The result of the external routing hook, if one was called.
     pub decided: Option<Box<Decided>>,
-    /// The agent who served the customer last, where the queue lets returning customers wait for one who is there.
+    /// The customer's last agent, if the queue uses last-agent routing for returning customers.
     pub served_by: Option<AgentId>,
-    /// Somebody who may serve the queue is at work in another cell. Asked for where nobody is in this one.
+    /// Whether an eligible agent is on duty in another cell. The leader checks this only if none is
+    /// on duty in this cell.
     pub staffed_elsewhere: bool,
 }
 
 impl Open {
-    /// A customer who has written nothing yet and asks for nothing in particular.
+    /// Creates the command with no first message and no routing preferences.
     pub fn new(
         request_id: RequestId,
         account: AccountId,
@@ -92,45 +97,47 @@ impl Open {
     }
 }
 
-/// Lets the first words of a conversation that was opened without any find its queue.
+/// The command that routes a conversation by its first message, if it was opened without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sort {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// The opening as it would be now, with all that the leader adds to it; without the words themselves, which are stored.
+    /// The `Open` command as it would be built now, with the leader's routing inputs. It omits the
+    /// message, which is already stored.
     pub open: Box<Open>,
 }
 
-/// Rows of an intake table whose words a first message says.
+/// The rules of an intake table that a first message matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Says {
-    /// The floor plan of the table: of another one it says nothing.
+    /// The routing configuration version that the table belongs to. The matches do not apply to any
+    /// other version.
     pub plan: PlanVersion,
-    /// The rows by their places from 0, in order.
+    /// The zero-based indexes of the matching rows, in ascending order.
     pub rows: Vec<u32>,
 }
 
-/// Where a new conversation goes and how urgent it is, by a service that the company was asked through.
+/// The queue and priority that the company's external routing hook chose for a new conversation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Decided {
-    /// The queue, before any other that is asked for; `None` leaves it.
+    /// The queue, which overrides any requested queue. `None` leaves the queue unchanged.
     pub queue: Option<QueueId>,
-    /// Its class; `None` leaves it.
+    /// The priority class. `None` leaves it unchanged.
     pub urgency: Option<Urgency>,
-    /// Boost in milliseconds beside all others.
+    /// A queue boost in milliseconds, added to all other boosts.
     pub boost_ms: u64,
 }
 
-/// A queue outside its opening hours.
+/// Identifies a queue that is outside its opening hours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutOfHours {
-    /// The queue.
+    /// The closed queue.
     pub queue: QueueId,
-    /// When it opens next, Unix milliseconds; 0 where it never does within a year.
+    /// When the queue next opens, in Unix milliseconds, or 0 if it does not open within a year.
     pub opens_wall_ms: u64,
 }
 
-/// Without what the customer is called.
+/// Omits the customer's key and name.
 impl fmt::Debug for Open {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Open")

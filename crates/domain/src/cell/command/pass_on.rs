@@ -1,32 +1,35 @@
-//! What can be asked of a cell about who gets a conversation next.
-//! Promise: whoever is named is refused where waiting would not help.
-//! Not here: how an agent gets it (`decide::transfer`, `decide::staff`).
+//! Commands that transfer, assign or requeue a conversation.
+//!
+//! A command that targets an agent is refused if waiting for that agent would not help. See
+//! `decide::transfer` and `decide::supervisor` for the rules.
 
 use super::Actor;
 use crate::ids::{AgentId, Body, CellId, ConversationId, QueueId, RequestId, StaffId};
 
-/// Where a conversation is passed on to.
+/// The destination of a transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// One agent.
+    /// A specific agent.
     Agent(AgentTarget),
-    /// Another line, with the full age.
+    /// Another queue. The conversation keeps its accumulated wait time.
     Queue(QueueId),
 }
 
-/// One agent as the target of a transfer or an assignment.
+/// The agent that a transfer or assignment targets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentTarget {
-    /// Who; refused if full, not ready or lost, unless `wait`.
+    /// The ID of the agent. Unless `wait` is set, the command is refused if the agent is at
+    /// capacity, not ready or lost.
     pub agent: AgentId,
-    /// Wait in that agent's own line.
+    /// Whether the conversation waits in the agent's personal queue until they are available.
     pub wait: bool,
-    /// The agent's cell where it is another one, which has said that the agent can take it.
+    /// The agent's cell, if the agent is remote. That cell has confirmed that the agent can take
+    /// the conversation.
     pub cell: Option<CellId>,
 }
 
 impl AgentTarget {
-    /// An agent of the conversation's own cell.
+    /// Creates a target for an agent in the conversation's own cell.
     pub fn new(agent: AgentId, wait: bool) -> Self {
         Self {
             agent,
@@ -35,51 +38,51 @@ impl AgentTarget {
         }
     }
 
-    /// Whether another cell than this one answers for the agent.
+    /// Returns true if the agent belongs to a cell other than `here`.
     pub fn is_elsewhere(&self, here: CellId) -> bool {
         self.cell.is_some_and(|cell| cell != here)
     }
 }
 
-/// Passes a conversation on.
+/// The command that transfers a conversation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transfer {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who passes it on.
+    /// The party that transfers the conversation.
     pub by: Actor,
-    /// Where to.
+    /// The destination of the transfer.
     pub target: Target,
-    /// A note for whoever takes it.
+    /// An internal note for the receiving agent.
     pub note: Option<Body>,
 }
 
-/// Takes a conversation from its agent.
+/// The command that takes a conversation from its agent and returns it to its queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requeue {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who does it.
+    /// The supervisor who requeues the conversation.
     pub staff: StaffId,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub reason: String,
 }
 
-/// Names the agent for waiting work.
+/// The command that directs a waiting conversation to a specific agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assign {
-    /// The conversation.
+    /// The ID of the conversation.
     pub conversation: ConversationId,
-    /// Id of the request.
+    /// The idempotency key of the request.
     pub request_id: RequestId,
-    /// Who does it.
+    /// The supervisor who assigns the conversation.
     pub staff: StaffId,
-    /// The agent.
+    /// The agent to assign the conversation to.
     pub to: AgentTarget,
-    /// Why, for the record; at most 1 KiB.
+    /// The reason to record, at most 1 KiB.
     pub reason: String,
 }

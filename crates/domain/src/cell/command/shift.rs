@@ -1,17 +1,19 @@
-//! Where an agent's shift stands, as the leader's clock and the time zone database say.
-//! Promise: said twice it changes nothing the second time.
-//! Not here: finding it out (`router`).
+//! The command that updates the state of an agent's shift.
+//!
+//! The command is idempotent. The `router` crate computes the state from the leader's clock and the
+//! time zone database.
 
 use crate::cell::agent::Shift;
 use crate::ids::{AgentId, QueueId};
 
-/// An agent's shift stands elsewhere than the cell knows.
+/// The command that records a change in the state of an agent's shift.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetShift {
-    /// Who.
+    /// The ID of the agent.
     pub agent: AgentId,
-    /// Where it stands.
+    /// The new state of the shift.
     pub shift: Shift,
-    /// Queues whose work would hardly end within it, while that of others would.
+    /// Queues whose conversations would probably not finish before the shift ends, although those
+    /// of other queues would.
     pub too_long: Vec<QueueId>,
 }

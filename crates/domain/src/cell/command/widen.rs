@@ -1,19 +1,24 @@
-//! Steps of widening that hold for a whole queue, as its leader has found out.
-//! Promise: said twice it changes nothing the second time.
-//! Not here: when they are to hold (`router`), steps that follow from one conversation's own wait (`deadlines`).
+//! The command that applies overflow steps to a whole queue.
+//!
+//! The command is idempotent, and the `router` crate decides when to propose it. See `deadlines`
+//! for overflow that is triggered by a single conversation's wait.
 
 use crate::ids::{PlanVersion, QueueId};
 use crate::plan::Residency;
 
-/// Lets steps of widening hold for everybody who waits in a queue and who enters it from now on, or for some who wait.
+/// The command that applies overflow steps to a queue's current and future conversations, or to a
+/// subset of those waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WidenQueue {
-    /// The queue.
+    /// The ID of the queue.
     pub queue: QueueId,
-    /// The floor plan whose steps are meant: under another one it changes nothing.
+    /// The routing configuration version that defines the steps. The command has no effect if
+    /// another version is active.
     pub plan: PlanVersion,
-    /// How many; 0 leaves it to how long each has waited. Nobody who was let in is kept out for those who wait already.
+    /// The number of steps to apply. With 0, overflow depends only on each conversation's wait.
+    /// Agents who are already eligible for a waiting conversation stay eligible.
     pub steps: u8,
-    /// Only for those who wait and may be served at these sites alone; without a bound for everybody.
+    /// Limits the command to waiting conversations that may be served only at these sites. If
+    /// unrestricted, the command applies to all conversations.
     pub within: Residency,
 }

@@ -1,6 +1,13 @@
-//! Work across cells: claims, their answers, reservations, settlements.
-//! Promise: whatever a message says again, late or out of order changes nothing; one owner, units within the capacity.
-//! Not here: agents who are away (`away`), following the conversations (`evolve::across`), sending (the leader).
+//! Cross-cell routing: remote agent requests, their responses, and the creation and release of
+//! reservations.
+//!
+//! A conversation's cell sends a remote agent request to another cell, which responds by reserving
+//! capacity of one of its agents.
+//!
+//! Invariants: duplicated, late or reordered messages have no effect, a conversation has at most
+//! one owner, and an agent's capacity is never exceeded. Lease changes of remote agents are handled
+//! in `remote_lease`, and `evolve::cross_cell` keeps requests consistent with their conversations.
+//! The leader sends the messages.
 
 use std::sync::Arc;
 
@@ -28,7 +35,8 @@ use crate::cell::transcript::{Author, HoldReason, RequeueReason};
 use crate::cell::version::RETURNS_SINCE;
 use crate::ids::{AgentId, OfferId};
 
-/// A claim that was refused for want of room here is asked for again after this long, in milliseconds.
+/// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
+/// busy.
 const BUSY_RETRY_MS: u64 = 250;
 
 pub(super) fn start(draft: &mut Draft<'_>, act: &StartClaim) -> Result<Done, Refusal> {
@@ -48,7 +56,8 @@ pub(super) fn start(draft: &mut Draft<'_>, act: &StartClaim) -> Result<Done, Ref
     Ok(Done::Nothing)
 }
 
-/// Asks another cell for an agent.
+/// Starts a remote agent request to another cell. Refuses if `REMOTE_REQUESTS_MAX` requests to that
+/// cell are already open.
 fn claim(draft: &mut Draft<'_>, act: &StartClaim, only: Option<AgentId>) -> Result<(), Refusal> {
     let agent_cell = act.agent_cell;
     let of_cell = draft.state.across.claims.get(&agent_cell);
@@ -80,10 +89,11 @@ fn claim(draft: &mut Draft<'_>, act: &StartClaim, only: Option<AgentId>) -> Resu
     Ok(())
 }
 
-/// The agent of another cell is to take up what that agent holds: asks for the units. An earlier question stands.
+/// Requests capacity from a remote agent's cell so that the agent can resume a conversation on
+/// hold. Does nothing if the conversation already has a pending request.
 ///
 /// # Errors
-/// When too many claims on that cell are under way.
+/// Returns a refusal if too many requests to that cell are open.
 pub(super) fn ask_to_resume(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -108,7 +118,8 @@ pub(super) fn answered(draft: &mut Draft<'_>, said: &ClaimAnswered) -> Done {
         return Done::Nothing;
     };
     let Stage::Asked { only, choice, .. } = &claim.stage else {
-        // Given up, so that units that were taken are told to be free; or answered before.
+        // The request was already answered, or it was abandoned and any reservation is being
+        // released.
         return Done::Nothing;
     };
     let conversation = state.conversations.get(&claim.conversation);
@@ -157,13 +168,14 @@ fn still_wants(
         Some(only) => only == agent,
         None => !passed.any(|passed| passed.agent == *agent),
     };
-    // The plan may have changed since it was asked for.
+    // The routing configuration may have changed since the request was sent.
     let known = state.agents.get(agent);
     let may = known.is_none_or(|known| state.may_serve_at(&known.profile.site, conversation));
     fits && may && state.is_claimable(conversation, only)
 }
 
-/// Units are taken in the other cell: the agent is offered the conversation, or takes it up again.
+/// Uses a reservation granted by another cell: offers the conversation to the remote agent, or
+/// resumes it if it is on hold.
 fn take(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -192,9 +204,12 @@ fn take(
     draft.offer(conversation, conversation.owner_epoch, found);
 }
 
-/// The one agent for whom it is kept cannot have it now. Whoever asked to wait in that agent's own line does so while
-/// the agent is there; what the agent has left, and a customer who has written during a hold, does not wait for that agent
-/// alone.
+/// Handles a failed request for the specific agent that a conversation is waiting for.
+///
+/// A conversation in the agent's personal queue keeps waiting as long as the agent is present.
+/// Other queued conversations become available to all agents. A conversation on hold is requeued if
+/// the customer wrote last, or if it was held for a lost agent who has returned but has no
+/// capacity.
 fn not_had(draft: &mut Draft<'_>, conversation: &Conversation, is_away: bool) {
     let hold = match &conversation.phase {
         Phase::Queued(waiting) if is_away || waiting.held != Held::OwnLine => {
@@ -204,7 +219,7 @@ fn not_had(draft: &mut Draft<'_>, conversation: &Conversation, is_away: bool) {
         _ => return,
     };
     let goes_on = match hold.reason {
-        // Lost again meanwhile: it is kept until the agent is back, or leaves.
+        // If the agent was lost again, the conversation stays on hold until they return or log out.
         HoldReason::AgentLost => !is_away,
         _ => conversation.last_author() == Some(Author::Customer),
     };
@@ -217,7 +232,8 @@ fn not_had(draft: &mut Draft<'_>, conversation: &Conversation, is_away: bool) {
     }
 }
 
-/// A claim took too long. One that was answered meanwhile goes on.
+/// Abandons a remote agent request that timed out. Does nothing if the request has been answered in
+/// the meantime.
 pub(super) fn abandon(draft: &mut Draft<'_>, offer: OfferId) -> Done {
     let claim = draft.state.across.claim(offer);
     if let Some(Stage::Asked { only, .. }) = claim.map(|claim| &claim.stage) {
@@ -234,7 +250,8 @@ pub(super) fn abandon(draft: &mut Draft<'_>, offer: OfferId) -> Done {
     Done::Nothing
 }
 
-/// The other side has logged that a claim is settled.
+/// Removes a remote agent request after the agent's cell has committed the release of its
+/// reservation.
 pub(super) fn settled(draft: &mut Draft<'_>, offer: OfferId) -> Done {
     let claim = draft.state.across.claim(offer);
     if claim.is_some_and(|claim| matches!(claim.stage, Stage::Settling(_))) {
@@ -255,7 +272,8 @@ pub(super) fn reserve(draft: &mut Draft<'_>, asked: &Reserve) -> Result<Done, Re
         return Ok(Done::Claimed(answer));
     }
     if state.across.slot(offer).is_some() {
-        // That cell has lost a part of its log and counts anew: nobody there knows of the slot any more.
+        // The requesting cell lost part of its log and is reusing request numbers, so it no longer
+        // knows about this reservation.
         let end = SlotEnd::Released;
         settle(draft, &Settle { offer, end })?;
         return Ok(Done::Claimed(ClaimAnswer::Settled));
@@ -268,7 +286,8 @@ pub(super) fn reserve(draft: &mut Draft<'_>, asked: &Reserve) -> Result<Done, Re
         });
     }
     let slot = pick(state, asked)?;
-    // A cell that has lost a part of its log may call settled what is still taken here: comparing with it ends that.
+    // A cell that lost part of its log may report as released a reservation that is still held
+    // here. The periodic comparison between the cells releases it.
     let held = of_cell.and_then(SlotsFor::first_held);
     let settled_below = asked
         .settled_below
@@ -276,7 +295,8 @@ pub(super) fn reserve(draft: &mut Draft<'_>, asked: &Reserve) -> Result<Done, Re
         .min(held.unwrap_or(u64::MAX));
     if let Some(place) = in_line(state, asked).filter(|_| slot.is_none()) {
         if let Some((n, _)) = last_of_full_line(state, asked) {
-            // It gives way: its cell hears that this claim is settled, and asks others.
+            // Evict the last queued request. Its cell learns that the request is released and tries
+            // other cells.
             draft.push(Event::SlotAnswered {
                 offer: OfferId { n, ..offer },
                 settled_below,
@@ -303,7 +323,7 @@ pub(super) fn reserve(draft: &mut Draft<'_>, asked: &Reserve) -> Result<Done, Re
     Ok(Done::Claimed(answer))
 }
 
-/// A cell answers for its own agents alone.
+/// Refuses a request unless it comes from another cell and targets this cell's agents.
 fn check_is_ours(state: &State, offer: OfferId) -> Result<(), Refusal> {
     let ours = state.meta.cell;
     if offer.agent_cell == ours && offer.cell != ours {
@@ -313,7 +333,8 @@ fn check_is_ours(state: &State, offer: OfferId) -> Result<(), Refusal> {
     }
 }
 
-/// The last claim in the line for which one is asked for, where as many of its cell stand there as may.
+/// Returns the last of the requesting cell's queued requests for the same queue and target agent,
+/// if that cell already has `QUEUED_REQUESTS_MAX` of them.
 fn last_of_full_line<'s>(state: &'s State, asked: &Reserve) -> Option<(u64, &'s InLine)> {
     let (offer, needs) = (asked.offer, &asked.needs);
     let of_cell = state.across.slots.get(&offer.cell)?;
@@ -326,7 +347,8 @@ fn last_of_full_line<'s>(state: &'s State, asked: &Reserve) -> Option<(u64, &'s 
     last.filter(|_| is_full).map(|(n, other)| (*n, other))
 }
 
-/// Where a claim waits in the lines of this cell, if it may. In a full one the last of a lower class leaves its place to it.
+/// Returns the queue position for a remote agent request, or `None` if it cannot wait in this cell.
+/// If the requesting cell is at its limit, the request can only replace one of lower priority.
 fn in_line(state: &State, asked: &Reserve) -> Option<InLine> {
     let (offer, needs) = (asked.offer, &asked.needs);
     let place = needs
@@ -337,7 +359,7 @@ fn in_line(state: &State, asked: &Reserve) -> Option<InLine> {
     if is_full || !state.may_come_free(needs) {
         return None;
     }
-    // Asked for again it stays where it stands.
+    // A repeated request keeps its queue position.
     let of_cell = state.across.slots.get(&offer.cell);
     let same = of_cell.and_then(|of_cell| of_cell.in_line.get(&offer.n));
     let same = same.filter(|stands| stands.is_for(needs));
@@ -361,7 +383,8 @@ fn in_line(state: &State, asked: &Reserve) -> Option<InLine> {
     })
 }
 
-/// The agent of this cell who gets the work, by the plan in force here.
+/// Selects a local agent for a remote agent request, using this cell's active routing
+/// configuration. Returns `None` if no agent is available.
 fn pick(state: &State, asked: &Reserve) -> Result<Option<Slot>, Refusal> {
     let needs = &asked.needs;
     let is_known = state
@@ -397,11 +420,14 @@ fn pick(state: &State, asked: &Reserve) -> Result<Option<Slot>, Refusal> {
     }))
 }
 
-/// An agent with the units that are taken, and everybody else who was looked at.
+/// The selected agent, the capacity units to reserve, and the other agents that were considered.
 type Chosen<'s> = (&'s Agent, u32, Others);
 
-/// The agent who takes up what that agent holds, as far as units reach. One who sits outside its bound by the plan here does not:
-/// the conversation's cell may have that plan later.
+/// Selects the named agent to resume their conversation on hold, if they are reachable and have
+/// capacity.
+///
+/// This cell's routing configuration decides whether the agent's site satisfies the residency
+/// restriction, because the conversation's cell may not have adopted that version yet.
 fn resuming<'s>(state: &'s State, asked: &Reserve, name: &AgentId) -> Option<Chosen<'s>> {
     let agent = state.agents.get(name).filter(|agent| {
         let may_serve = asked.needs.residency.allows(&agent.profile.site);
@@ -411,7 +437,8 @@ fn resuming<'s>(state: &'s State, asked: &Reserve, name: &AgentId) -> Option<Cho
     Some((agent, units, Others::alone()))
 }
 
-/// Whether work may wait for the one agent who is asked, as in that agent's own line, or could go on with a free moment.
+/// Returns true if the requested agent is present, so that it makes sense to wait until they have
+/// capacity. Always true for a request for any agent.
 fn is_there(state: &State, who: &Who) -> bool {
     let is = |name, there: fn(&Agent) -> bool| {
         let agent = state.agents.get(name);
@@ -424,8 +451,8 @@ fn is_there(state: &State, who: &Who) -> bool {
     }
 }
 
-/// Who is asked first of those who are free: whoever had it before, then whoever costs the least, of equals by the queue's
-/// strategy.
+/// Selects an available agent: the preferred (previous) agent if possible, otherwise the one with
+/// the lowest routing cost. The queue's strategy breaks ties.
 fn free_agent<'s>(state: &'s State, needs: &Needs) -> Option<Chosen<'s>> {
     let (id, class) = state.known_class(needs.kind())?;
     let had_it = needs.prefer.as_ref().filter(|agent| {
@@ -457,10 +484,10 @@ pub(super) fn settle(draft: &mut Draft<'_>, said: &Settle) -> Result<Done, Refus
     Ok(Done::Nothing)
 }
 
-/// What the end of a slot means for its agent.
+/// Updates an agent's record when one of their reservations ends.
 fn note_end(draft: &mut Draft<'_>, slot: &Slot, end: SlotEnd) {
     let now = draft.now();
-    // Whatever else it means, the agent's own stream shows what is free again.
+    // Always emit an agent change, so that the agent's stream shows the freed capacity.
     draft.agent(&slot.agent);
     let in_force = draft.agent_now(&slot.agent).and_then(|agent| agent.session);
     let same_login = in_force == Some(slot.session);
@@ -468,7 +495,8 @@ fn note_end(draft: &mut Draft<'_>, slot: &Slot, end: SlotEnd) {
         SlotEnd::Released => draft.freed_of(&slot.agent, false),
         SlotEnd::Missed => {
             draft.freed_of(&slot.agent, false);
-            // Without a leader here nobody could have told the other cell why the agent was silent.
+            // Do not count a miss after a leader change. Without a leader, this cell could not tell
+            // the other cell why the agent was silent.
             let same_login = same_login && !draft.state.meta.leader.started_since(slot.since);
             let rules = draft.state.queue_plan(draft.state.meta.plan, &slot.queue);
             let timers = rules.map(|rules| rules.timers.clone()).unwrap_or_default();

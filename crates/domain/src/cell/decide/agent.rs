@@ -1,6 +1,7 @@
-//! Agents' logins, what they choose, and the group into which a supervisor puts them.
-//! Promise: a reconnect never turns a chosen not-ready into ready; a device with an older login is refused.
-//! Not here: leases (`lease`).
+//! Agent login, logout, status changes and reassignment by a supervisor.
+//!
+//! Invariants: reconnecting never changes a not-ready status to ready, and a device with a stale
+//! session is refused. Agent leases are handled in `lease`.
 
 use super::lease::{come_back, leave, let_go, rescind_offers};
 use super::{RETRY_MS, check_length, check_session, heal};
@@ -19,7 +20,7 @@ use crate::control::suggest::nearest;
 use crate::ids::{AgentId, CellTime, RequestId, Session, SkillId};
 use crate::plan::Pool;
 
-/// Bytes of a reason.
+/// Maximum length in bytes of a not-ready reason or a team name.
 const REASON_BYTES_MAX: usize = 128;
 
 fn rows<'s>(state: &'s State, agent: &AgentId) -> Result<&'s [Remembered], Refusal> {
@@ -104,8 +105,8 @@ pub(super) fn log_in(draft: &mut Draft<'_>, log_in: &LogIn) -> Result<Done, Refu
         session,
         resumed: current.is_some(),
     });
-    // A resume changes nothing that a copy of it would change again, and after the session's end a
-    // copy is refused: reconnects take no place among the remembered requests.
+    // Resuming a session is naturally idempotent, and a retry after the session has ended is
+    // refused. Reconnects therefore need no entry in the idempotency table.
     if log_in.session.is_none() {
         draft.remember(
             request(rows, name, principal, &log_in.request_id, hash),
@@ -161,7 +162,7 @@ pub(super) fn log_out(draft: &mut Draft<'_>, log_out: &LogOut) -> Result<Done, R
     }
     check_session(draft.state, name, log_out.session)?;
     match &log_out.device {
-        // The others go on; the last one to leave is noticed by its silence.
+        // The agent's other devices stay logged in. When the last one leaves, the lease expires.
         Some(device) => {
             if let Some(agent) = draft.agent(name) {
                 agent.devices.retain(|have| have != device);
@@ -184,7 +185,7 @@ fn principal_of(set: &SetIntent) -> Principal {
     }
 }
 
-/// Checks who sets an intent; the first answer, if it is a copy.
+/// Validates a status change and its caller. Returns the original result if the request is a retry.
 fn check_set(draft: &Draft<'_>, set: &SetIntent, hash: u64) -> Result<Option<Done>, Refusal> {
     let rows = rows(draft.state, &set.agent)?;
     if let Some(done) = recall(rows, &principal_of(set), &set.request_id, hash)? {
@@ -210,8 +211,11 @@ fn check_set(draft: &Draft<'_>, set: &SetIntent, hash: u64) -> Result<Option<Don
     Ok(None)
 }
 
-/// What a supervisor's act leaves in the agent's record. A supervisor may take back what supervisors have
-/// set, and never makes an agent ready who has chosen not to be.
+/// Builds the record of a supervisor's status override, or returns `None` if the agent is setting
+/// their own status.
+///
+/// A supervisor may undo other overrides, but cannot set an agent to ready if the agent chose a
+/// not-ready status.
 fn set_by(draft: &Draft<'_>, set: &SetIntent) -> Result<Option<Box<SetBy>>, Refusal> {
     let (Some(staff), Some(agent)) = (&set.staff, draft.agent_now(&set.agent)) else {
         return Ok(None);
@@ -219,7 +223,8 @@ fn set_by(draft: &Draft<'_>, set: &SetIntent) -> Result<Option<Box<SetBy>>, Refu
     check_length("reason", set.why.len(), super::staff::WHY_BYTES_MAX)?;
     let before = agent.set_by.as_deref();
     let chosen = before.map_or(&agent.intent, |set_by| &set_by.chosen);
-    // What the agent chose last counts: for after the present work, or what lay beneath the supervisor's hand.
+    // Keep the next status that the agent chose most recently, including one saved by an earlier
+    // override.
     let beneath = before.and_then(|set_by| set_by.next.as_ref());
     let next = agent.next.as_ref().or(beneath);
     let leaves = chosen != &Intent::Ready || matches!(agent.next, Some(Intent::NotReady { .. }));
@@ -237,7 +242,8 @@ fn set_by(draft: &Draft<'_>, set: &SetIntent) -> Result<Option<Box<SetBy>>, Refu
     })))
 }
 
-/// A hash of what is set; a supervisor's reason belongs to it.
+/// Returns the idempotency fingerprint of a status change. It includes the reason if a supervisor
+/// made the change.
 fn hash_of(kind: &str, set: &SetIntent) -> u64 {
     let print = Fingerprint::of(kind).intent(&set.intent);
     match &set.staff {
@@ -293,7 +299,7 @@ pub(super) fn set_next(draft: &mut Draft<'_>, set: &SetIntent) -> Result<Done, R
     if draft.load(&set.agent).count == 0 {
         apply_intent(draft, &set.agent, &set.intent, set_by);
     } else if let Some(agent) = draft.agent(&set.agent) {
-        // The present choice again takes an earlier one back: nothing is to change any more.
+        // Choosing the current status cancels a pending next status.
         agent.next = (set.intent != agent.intent).then(|| set.intent.clone());
         if let Some(set_by) = &mut agent.set_by {
             set_by.next = None;
@@ -308,7 +314,8 @@ pub(super) fn set_next(draft: &mut Draft<'_>, set: &SetIntent) -> Result<Done, R
     Ok(done)
 }
 
-/// Where an agent is after a move: what it leaves out stays as an earlier one has made it.
+/// Returns the agent's assignment after a reassignment. Omitted fields keep their values from the
+/// previous override, and an empty assignment clears the override.
 fn group_after(draft: &Draft<'_>, act: &SetGroup) -> Group {
     let agent = draft.agent_now(&act.agent);
     let moved = agent.and_then(|agent| agent.moved.as_deref());
@@ -318,7 +325,8 @@ fn group_after(draft: &Draft<'_>, act: &SetGroup) -> Group {
     }
 }
 
-/// Refuses a name that the floor plan does not have: no queue could go by it, and a slip would show in no line.
+/// Refuses a skill or team name that is not in the routing configuration, and suggests the closest
+/// match. No queue could match such a name, so a typo would go unnoticed.
 fn check_known<'p>(
     (kind, name): (&'static str, &str),
     known: impl Iterator<Item = &'p str> + Clone,
@@ -333,7 +341,8 @@ fn check_known<'p>(
     })
 }
 
-/// Whoever is logged in may be put into a group that the floor plan knows.
+/// Validates a reassignment: the agent must be logged in, and the team and skills must exist in the
+/// routing configuration.
 fn check_group(draft: &Draft<'_>, act: &SetGroup, group: &Group) -> Result<(), Refusal> {
     let name = &act.agent;
     check_length("reason", act.why.len(), super::staff::WHY_BYTES_MAX)?;
@@ -346,7 +355,7 @@ fn check_group(draft: &Draft<'_>, act: &SetGroup, group: &Group) -> Result<(), R
             agent: name.clone(),
         });
     };
-    // Else nobody's contract would limit whom a supervisor has moved.
+    // Moving agents into or out of the outsourcer pool would bypass contract limits.
     let is_ours = |pool: Pool| pool != Pool::Outsourcer;
     let pool = group.pool.unwrap_or(planned.pool);
     if is_ours(pool) != is_ours(planned.pool) {

@@ -1,7 +1,10 @@
-//! What clients say of customers: what the floor plan knows of it, and which rows of the intake table it suits.
-//! Promise: a name or value that the plan in force does not declare keeps no customer out: the conversation begins without it, and
-//! a receipt says so.
-//! Not here: the plan's side of it (`plan`), what the first message says (`intake`).
+//! Customer attributes sent by clients: validation against the routing configuration, and matching
+//! against intake rules.
+//!
+//! Invariant: an attribute name or value that the active routing configuration does not declare
+//! never blocks a customer. The conversation starts without it, and a routing decision records
+//! that. Attributes are declared in the routing configuration, and routing by the first message is
+//! in `intake`.
 
 use super::check_length;
 use super::intake::is_tagged;
@@ -18,10 +21,11 @@ use crate::plan::{
     WordRule,
 };
 
-/// Attributes that one receipt names: with their values they fit the 1 KiB of its reason.
+/// Maximum number of unknown attributes listed in one routing decision. Together with their values
+/// they fit in its 1 KiB reason.
 const NAMED_MAX: usize = 3;
 
-/// Refuses more than a conversation keeps.
+/// Refuses an `Open` command with too many attributes or an attribute value that is too long.
 pub(super) fn check(open: &Open) -> Result<(), Refusal> {
     check_length("attributes", open.attributes.len(), ATTRIBUTES_MAX)?;
     for said in &open.attributes {
@@ -30,8 +34,11 @@ pub(super) fn check(open: &Open) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Notes what was said of a customer and the plan in force does not know: the client goes by another one. Once for each
-/// conversation, because a client says the same at each opening.
+/// Records a routing decision that lists the attributes the active routing configuration does not
+/// declare, which suggests that the client targets another version.
+///
+/// This happens at most once per conversation, because a client sends the same attributes with
+/// every `Open`.
 pub(super) fn note_unknown(draft: &mut Draft<'_>, conversation: &Conversation, open: &Open) {
     let state = draft.state;
     let Some(plan) = state.plan() else {
@@ -59,7 +66,8 @@ pub(super) fn note_unknown(draft: &mut Draft<'_>, conversation: &Conversation, o
     draft.decided(conversation, Found::WithoutUnknown, None, Box::new(noted));
 }
 
-/// What a conversation keeps of it: what the plan knows, by the plan's own names, each of which is there once.
+/// Returns the attributes to store on a conversation: those that the routing configuration
+/// declares. Names share the configuration's allocation.
 pub(super) fn kept(plan: &FloorPlan, open: &Open) -> Box<[CustomerAttribute]> {
     let said = open.attributes.iter();
     let said = said.filter(|said| plan.check_attribute(said).is_ok());
@@ -73,7 +81,8 @@ pub(super) fn kept(plan: &FloorPlan, open: &Open) -> Box<[CustomerAttribute]> {
     .collect()
 }
 
-/// What it keeps after a later opening: of each name what was said last.
+/// Merges stored attributes with those of a later `Open` command. For each name, the newer values
+/// replace the older ones.
 pub(super) fn joined(
     plan: &FloorPlan,
     known: &[CustomerAttribute],
@@ -86,7 +95,8 @@ pub(super) fn joined(
     still.take(room).chain(said.iter()).cloned().collect()
 }
 
-/// Whether each attribute that a row asks for is known, with one of its values, and its condition holds.
+/// Returns true if every attribute that the intake rule requires has one of the accepted values,
+/// and the rule's condition is true.
 pub(super) fn suit(
     plan: &FloorPlan,
     (account, open): (&AccountPlan, &Open),
@@ -116,7 +126,7 @@ pub(super) fn suit(
     asked.attributes.iter().all(is_known) && condition.is_none_or(|asked| asked.holds(&contact))
 }
 
-/// A conversation that begins, as conditions see it.
+/// A new conversation, as input for evaluating intake conditions.
 struct Contact<'a> {
     plan: &'a FloorPlan,
     account: &'a AccountPlan,
@@ -124,7 +134,8 @@ struct Contact<'a> {
 }
 
 impl Contact<'_> {
-    /// What was said under a name, as far as the plan knows it.
+    /// Returns the values that the client sent for an attribute, skipping those that the routing
+    /// configuration does not allow.
     fn known(&self, name: &AttributeId) -> impl Iterator<Item = &str> {
         let said = self.open.attributes.iter();
         let said = said.filter(move |said| said.name == *name);

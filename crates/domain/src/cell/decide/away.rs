@@ -1,6 +1,7 @@
-//! What becomes of work whose agent of another cell is lost, gone, or back.
-//! Promise: as for agents of this cell; said again, it changes nothing.
-//! Not here: agents of this cell (`lease`), claims and reservations (`across`).
+//! Handles conversations whose remote agent is lost, has logged out or has returned.
+//!
+//! The rules are the same as for local agents (see `lease`), and a repeated report has no effect.
+//! Remote agent requests and reservations are in `cross_cell`.
 
 use super::across::ask_to_resume;
 use super::lease::{holder_lost, owner_lost, pass_on_held, say_off_shift};
@@ -30,7 +31,8 @@ pub(super) fn away(draft: &mut Draft<'_>, away: &AgentAway) -> Done {
     Done::Nothing
 }
 
-/// What becomes of work that was kept for an agent of another cell who is back or has gone, as for one of this cell.
+/// Applies a remote agent's lease change to the conversations that were kept for them, following
+/// the same rules as for a local agent.
 fn hear_of_kept(draft: &mut Draft<'_>, away: &AgentAway) {
     let state = draft.state;
     let index = state.derived.agents.get(&away.agent);
@@ -45,7 +47,8 @@ fn hear_of_kept(draft: &mut Draft<'_>, away: &AgentAway) {
         }
         match (&conversation.phase, away.state) {
             (Phase::OnHold(hold), LeaseState::Alive) if hold.reason == HoldReason::AgentLost => {
-                // Where there is no room for another claim it stays on hold, and the agent is asked about again.
+                // If the request limit is reached, the conversation stays on hold and the agent's
+                // state is polled again.
                 drop(ask_to_resume(draft, conversation, guest));
             }
             (Phase::OnHold(hold), LeaseState::Gone) => pass_on_held(draft, conversation, hold),
@@ -54,7 +57,7 @@ fn hear_of_kept(draft: &mut Draft<'_>, away: &AgentAway) {
             {
                 holder_lost(draft, conversation, hold);
             }
-            // Lost another time, the policy of the queue holds another time.
+            // Reset the flag so that the queue's policy applies again if the agent is lost again.
             (Phase::Active(active), LeaseState::Alive) if active.lost_handled => {
                 let back = Active {
                     lost_handled: false,
@@ -67,7 +70,8 @@ fn hear_of_kept(draft: &mut Draft<'_>, away: &AgentAway) {
     }
 }
 
-/// What becomes of a conversation whose agent of another cell is away, as for one of this cell.
+/// Applies a remote agent's lease change to a conversation that holds a reservation of that agent,
+/// following the same rules as for a local agent.
 fn lose(draft: &mut Draft<'_>, conversation: &Conversation, away: &AgentAway) {
     match (&conversation.phase, away.state) {
         (_, LeaseState::Alive) => {}
@@ -93,7 +97,8 @@ fn lose(draft: &mut Draft<'_>, conversation: &Conversation, away: &AgentAway) {
     }
 }
 
-/// How long the owner may be silent before the queue's policy holds.
+/// Returns how long, in milliseconds, the owner may be silent before the queue's `on_agent_lost`
+/// policy applies.
 fn lost_ms(state: &State, conversation: &Conversation, away: &AgentAway) -> u64 {
     let rules = state.rules(conversation);
     let usual_ms = rules.map_or(0, |rules| rules.timers.agent_lost_ms);
@@ -105,8 +110,8 @@ fn lost_ms(state: &State, conversation: &Conversation, away: &AgentAway) -> u64 
 }
 
 impl State {
-    /// Whether anything would become of what is said of an agent who is away: whoever says it again and again need not
-    /// be logged each time.
+    /// Returns true if this report about a remote agent would produce any events. The leader uses
+    /// this to avoid logging repeated reports.
     pub fn away_matters(&self, said: &AgentAway) -> bool {
         let mut draft = Draft::new(self);
         away(&mut draft, said);

@@ -1,6 +1,7 @@
-//! Ends: closed, abandoned, rated.
-//! Promise: whoever ends it, at any step, no offer, units or owner are left behind.
-//! Not here: after-contact work's own end (`own`).
+//! Closing, abandoning and rating conversations.
+//!
+//! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
+//! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
 
 use mutants::{Mutant, planted};
 
@@ -23,9 +24,9 @@ use crate::cell::transcript::{Author, ItemKind};
 use crate::ids::CellTime;
 use crate::plan::WrapUpMode;
 
-/// Bytes of a reason to close.
+/// Maximum length in bytes of a close reason.
 const REASON_BYTES_MAX: usize = 1_024;
-/// Bytes of a rating's free words.
+/// Maximum length in bytes of a rating comment.
 const COMMENT_BYTES_MAX: usize = 4_096;
 
 pub(super) fn close(draft: &mut Draft<'_>, close: &Close) -> Result<Done, Refusal> {
@@ -70,8 +71,11 @@ pub(super) fn close(draft: &mut Draft<'_>, close: &Close) -> Result<Done, Refusa
     Ok(done)
 }
 
-/// The customer has left a line: counted against the queue, short ones apart. Who left without a
-/// word has left when the client went, not when we gave up waiting.
+/// Ends a waiting conversation as abandoned and counts it in the queue's statistics, with short
+/// abandons counted separately.
+///
+/// If the customer disconnected without closing, `left_at` is the time of the disconnect, not the
+/// time at which the timeout expired.
 pub(super) fn abandon(draft: &mut Draft<'_>, conversation: &Conversation, left_at: CellTime) {
     abandon_saying(draft, conversation, left_at, None);
 }
@@ -111,12 +115,12 @@ fn abandon_saying(
     );
 }
 
-/// Ends a conversation without after-contact work.
+/// Ends a conversation without wrap-up.
 pub(super) fn end(draft: &mut Draft<'_>, conversation: &Conversation, how: Ending, by: Author) {
     end_saying(draft, conversation, how, (by, None));
 }
 
-/// The item of an end, with the reason that was given.
+/// Builds the transcript item that records who closed a conversation and why.
 fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
     ItemKind::Closed {
         by,
@@ -158,7 +162,8 @@ fn end_saying(
     }
     match &conversation.phase {
         Phase::Active(active) => draft.agent_done(conversation, &active.agent, true),
-        // Of an agent of another cell nothing is held, so that nothing is told.
+        // A conversation on hold has no reservation of its remote agent, so there is nothing to
+        // report to that cell.
         Phase::OnHold(_) if draft.state.guest_of(conversation).is_some() => {}
         Phase::OnHold(hold) => handled_on_hold(draft, hold, by_owner),
         _ => {}
@@ -169,9 +174,12 @@ fn end_saying(
     });
 }
 
-/// The end of a held conversation ends a handling, but frees nothing. For an agent who ends it idle
-/// time begins now. If anybody else does, or a day, the agent's work on it was over when the hold
-/// began, if there was any: idle time begins then, unless later work was handled meanwhile.
+/// Counts a conversation that ends while on hold as handled, and updates the agent's idle time. No
+/// capacity is freed, because the hold already freed it.
+///
+/// If the agent ends it, their idle time starts now. If another party or the hold timeout ends it
+/// and the agent had replied, their idle time starts at the beginning of the hold, unless they have
+/// handled other work since.
 fn handled_on_hold(draft: &mut Draft<'_>, hold: &OnHold, by_owner: bool) {
     let now = draft.now();
     let by_hour = draft.state.is_counted_by_hour(&hold.agent);
@@ -188,7 +196,8 @@ fn handled_on_hold(draft: &mut Draft<'_>, hold: &OnHold, by_owner: bool) {
     }
 }
 
-/// Ends an active conversation: closed for the customer, after-contact work for the agent.
+/// Ends an active conversation. It closes for the customer, and the agent enters wrap-up if the
+/// queue's wrap-up mode calls for it.
 fn end_active(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -202,7 +211,7 @@ fn end_active(
         WrapUpMode::Mandatory => true,
         _ => rules.timers.wrap_up_ms > 0,
     };
-    // An agent who is logged out does no after-contact work.
+    // An agent who is logged out skips wrap-up.
     let there = draft.state.held_claim(conversation).is_some()
         || draft
             .agent_now(&active.agent)

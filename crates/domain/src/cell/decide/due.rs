@@ -1,6 +1,7 @@
-//! What a due deadline does.
-//! Promise: one deadline, one step; one that was renewed is put back and has not fired.
-//! Not here: when something is due (`deadlines`).
+//! Fires expired deadlines.
+//!
+//! Each deadline is handled in its own step. A deadline that was extended in the meantime is
+//! rescheduled without firing. Due times are computed in `deadlines`.
 
 use mutants::{Mutant, planted};
 
@@ -36,7 +37,7 @@ pub(crate) fn due(draft: &mut Draft<'_>, subject: &Subject, tick: &Tick) {
     }
 }
 
-/// Ends the pauses of an agent that are over, and forgets what was handled an hour ago.
+/// Ends an agent's expired backoffs and ramp-up delay, and drops usage records older than one hour.
 fn pause_over(draft: &mut Draft<'_>, name: &AgentId) {
     let now = draft.now();
     if let Some(agent) = draft.agent(name) {
@@ -107,7 +108,8 @@ fn fire(draft: &mut Draft<'_>, conversation: &Conversation, timer: Timer, tick: 
     }
 }
 
-/// A customer gone for too long: a waiting one has abandoned; with a bot the conversation just ends.
+/// Handles a customer who has been disconnected for too long. A waiting conversation is abandoned,
+/// and a bot conversation is closed.
 fn gone(draft: &mut Draft<'_>, conversation: &Conversation) {
     if conversation.phase == Phase::Bot {
         super::close::end(
@@ -117,7 +119,8 @@ fn gone(draft: &mut Draft<'_>, conversation: &Conversation) {
             crate::cell::transcript::Author::Customer,
         );
     } else {
-        // Whose client was never seen gave no sign of leaving and has waited until now.
+        // If the client never connected, there was no disconnect, so the customer counts as having
+        // waited until now.
         super::close::abandon(draft, conversation, conversation.left_at(draft.now()));
     }
 }

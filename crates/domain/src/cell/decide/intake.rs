@@ -1,6 +1,8 @@
-//! Intake: a customer's first message finds the open conversation or makes one; bots hand over.
-//! Promise: one open conversation of a customer on an account, however many openings meet here.
-//! Not here: which agent gets it (`matching`).
+//! Intake: adds a customer's first message to their open conversation or creates a new one, and
+//! hands bot conversations off to a queue.
+//!
+//! Invariant: a customer has at most one open conversation per channel account, even with
+//! concurrent `Open` commands. Agent selection is in `matching`.
 
 use std::sync::Arc;
 
@@ -33,13 +35,14 @@ use crate::ids::{
 };
 use crate::plan::{AccountPlan, FloorPlan, IntakeRule, QueuePlan, StickyIf, Urgency};
 
-/// Topics of one conversation.
+/// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = 16;
-/// Bytes of a topic or a customer's name.
+/// Maximum length in bytes of a topic or a customer's display name.
 const TEXT_BYTES_MAX: usize = 256;
-/// Episodes of a customer in which the id of an `open` is looked for: one a day for most of a year.
+/// Maximum number of a customer's past conversations that are searched for the request ID of an
+/// `Open`. At one per day, this covers most of a year.
 const EPISODES_MAX: usize = 256;
-/// A full line is tried again after this long.
+/// Retry delay in milliseconds for a refusal caused by a full queue.
 const FULL_RETRY_MS: u64 = 5_000;
 
 pub(super) fn open(draft: &mut Draft<'_>, open: &Open) -> Result<Done, Refusal> {
@@ -85,7 +88,8 @@ fn check_fields(open: &Open) -> Result<(), Refusal> {
     open.body.as_ref().map_or(Ok(()), check_body)
 }
 
-/// The first answer to a message that an earlier `open` has stored; it lives as long as its conversation.
+/// Returns the original result if an earlier `Open` already stored this message. Retries are
+/// recognized for as long as that conversation is in the state.
 fn known_message(
     state: &State,
     record: Option<&CustomerRecord>,
@@ -104,7 +108,7 @@ fn known_message(
     Ok(None)
 }
 
-/// Adds the message to the conversation that is open.
+/// Adds the message to the customer's open conversation.
 fn join(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -143,7 +147,7 @@ fn first_message(open: &Open, body: &Body) -> Message {
     }
 }
 
-/// Makes a conversation.
+/// Creates a conversation.
 fn begin(
     draft: &mut Draft<'_>,
     record: Option<&CustomerRecord>,
@@ -198,8 +202,9 @@ fn begin(
     })
 }
 
-/// Refuses a customer whose bucket another cell holds, where this one knows its own, and one who may have something open
-/// in the cell that had the bucket before.
+/// Refuses a customer whose bucket belongs to another cell, provided that this cell knows its
+/// buckets. Also refuses a customer who may still have an open conversation in the bucket's
+/// previous cell.
 fn check_home(state: &State, record: Option<&CustomerRecord>, open: &Open) -> Result<(), Refusal> {
     let begins_here = state.begins_here(&open.account, &open.customer);
     let busy_in = record.and_then(|record| record.busy_in);
@@ -211,7 +216,8 @@ fn check_home(state: &State, record: Option<&CustomerRecord>, open: &Open) -> Re
     })
 }
 
-/// Refuses a new conversation outside its queue's hours. Bots answer at any time.
+/// Refuses a new conversation outside its queue's opening hours. Conversations that start with a
+/// bot are accepted at any time.
 pub(super) fn check_hours(open: &Open, queue: &QueueId, rules: &QueuePlan) -> Result<(), Refusal> {
     let closed = open.closed.as_ref();
     match closed.filter(|closed| closed.queue == *queue && !open.bot_first) {
@@ -225,29 +231,34 @@ pub(super) fn check_hours(open: &Open, queue: &QueueId, rules: &QueuePlan) -> Re
 }
 
 impl State {
-    /// The queue to which a new conversation would go, by the plan in force; `None` for an unknown account.
+    /// Returns the queue for a new conversation under the active routing configuration, or `None`
+    /// if the channel account is unknown.
     pub fn queue_for(&self, open: &Open) -> Option<QueueId> {
         self.plan()?.queue_for(self.meta.plan, open)
     }
 }
 
 impl FloorPlan {
-    /// The queue to which a new conversation would go by this plan, which has this version; `None` for an unknown account.
+    /// Returns the queue for a new conversation, or `None` if the channel account is unknown.
+    /// `version` is the version of this routing configuration.
     pub fn queue_for(&self, version: PlanVersion, open: &Open) -> Option<QueueId> {
         let account = self.accounts.get(&open.account)?;
         Some(place_of((version, self), account, open).queue.clone())
     }
 }
 
-/// Where a new conversation goes, and the boost that is asked for it.
+/// The queue, requested boost and priority of a new conversation.
 pub(super) struct Place<'p> {
     pub(super) queue: &'p QueueId,
     pub(super) boost_asked_ms: u64,
     pub(super) urgency: Option<Urgency>,
 }
 
-/// The queue that the company's own service decided on, that was named, that of the intake table or the account's own.
-/// A rule gives its boost and class where it leads to that queue; the account and the service give theirs everywhere.
+/// Chooses the queue, boost and priority of a new conversation.
+///
+/// The queue comes from the first of these that provides one: the routing hook, the client, the
+/// first matching intake rule, the channel account. A rule's boost and priority apply only if the
+/// rule points to the chosen queue. Those of the channel account and the routing hook always apply.
 pub(super) fn place_of<'p>(
     plan: (PlanVersion, &'p FloorPlan),
     account: &'p AccountPlan,
@@ -255,7 +266,7 @@ pub(super) fn place_of<'p>(
 ) -> Place<'p> {
     let decided = open.decided.as_deref();
     let told = decided.and_then(|decided| decided.queue.as_ref());
-    // Another plan may have come into force since.
+    // The routing configuration may have changed since the hook was called.
     let told = told.filter(|queue| plan.1.queues.contains_key(*queue));
     let rule = match open.queue {
         None => by_intake(plan, account, open),
@@ -279,7 +290,7 @@ pub(super) fn place_of<'p>(
     }
 }
 
-/// The rule of the plan's intake table that fits first.
+/// Returns the first intake rule that matches the new conversation.
 fn by_intake<'p>(
     (version, plan): (PlanVersion, &'p FloorPlan),
     account: &AccountPlan,
@@ -301,13 +312,14 @@ fn by_intake<'p>(
     (0..).zip(&plan.intake).find(fits).map(|(_, rule)| rule)
 }
 
-/// Whether a language tag is this one or a variant of it, as `en-US` is of `en` (RFC 4647, section 3.3.1).
+/// Returns true if a language tag equals `language` or is a variant of it, as `en-US` is of `en`
+/// (RFC 4647, section 3.3.1).
 pub(super) fn is_tagged(tag: &str, language: &str) -> bool {
     let (start, rest) = tag.split_at_checked(language.len()).unwrap_or_default();
     start.eq_ignore_ascii_case(language) && (rest.is_empty() || rest.starts_with('-'))
 }
 
-/// The rules of a queue in force, those of a retired one included.
+/// Returns the current rules of a queue. For a retired queue, these are its last rules.
 pub(super) fn rules_in_force<'s>(
     state: &'s State,
     queue: &QueueId,
@@ -318,7 +330,8 @@ pub(super) fn rules_in_force<'s>(
     })
 }
 
-/// Whether a queue takes one more conversation; typed states with text, not errors.
+/// Returns a queue's rules if it can accept another conversation. A paused or full queue produces a
+/// typed refusal with the text to show to the customer.
 pub(super) fn check_queue<'p>(
     state: &State,
     plan: &'p FloorPlan,
@@ -341,7 +354,7 @@ pub(super) fn check_queue<'p>(
     Ok(rules)
 }
 
-/// Refuses one more in a queue whose line is full.
+/// Refuses another conversation if the queue has reached `waiting_max`.
 pub(super) fn check_not_full(
     state: &State,
     queue: &QueueId,
@@ -358,7 +371,8 @@ pub(super) fn check_not_full(
     })
 }
 
-/// The names of a conversation, shared with the plan and the customer's entry: each is kept once.
+/// The identifiers of a conversation. They share allocations with the routing configuration and the
+/// customer record, so each string is stored once.
 struct Names {
     account: AccountId,
     customer: CustomerKey,
@@ -481,8 +495,11 @@ fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueuePlan)) -> P
     }
 }
 
-/// How a customer waits who was served before: for a while for that agent alone, if the queue wants it and the agent is
-/// there for it. An agent of another cell may be: that cell is asked.
+/// Applies last-agent routing to a returning customer.
+///
+/// If the queue enables it and the previous agent is available, the conversation waits exclusively
+/// for that agent for a limited time. An agent without a local session may be logged in to another
+/// cell, so they count as available and that cell is queried.
 pub(super) fn comes_back(
     state: &State,
     (account, served_by): (&AccountId, Option<&AgentId>),
@@ -520,7 +537,8 @@ pub(super) fn comes_back(
     }
 }
 
-/// Greets a customer who enters a line, or says that nobody is there; the text.
+/// Adds the queue's greeting, or its no-agents notice, to the transcript of a newly queued
+/// conversation. Returns the text.
 fn welcome(
     draft: &mut Draft<'_>,
     conversation: &Conversation,

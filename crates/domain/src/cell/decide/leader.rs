@@ -1,7 +1,9 @@
-//! What a leader proposes for the cell itself: its first entry, the machine version, the buckets.
-//! Promise: no fallible step; versions and buckets only grow; the first entry gives leases and
-//! offers their period again, and waiting time goes on.
-//! Not here: comparing renewed deadlines (`meta::LeaderRecord::renewed`).
+//! Commands that a leader proposes for the cell itself: its first entry, machine version upgrades
+//! and bucket assignments.
+//!
+//! These commands never fail, and they never lower the version or remove buckets. A leader's first
+//! entry restarts the timeouts of leases and offers, while customers' waiting time keeps counting.
+//! Extended deadlines are computed by `meta::LeaderRecord::renewed`.
 
 use std::sync::Arc;
 
@@ -19,7 +21,7 @@ pub(super) fn started(draft: &mut Draft<'_>, started: &LeaderStarted) -> Done {
     let meta = &draft.state.meta;
     let leader = &meta.leader;
     let moved_ms = if started.after_restart_of_all && meta.wall_ms > 0 {
-        // What cell time has moved by itself since the last entry is no part of what is missing.
+        // Exclude the time by which cell time has already advanced since the last entry.
         started
             .wall_ms
             .saturating_sub(meta.wall_ms)
@@ -51,7 +53,7 @@ pub(super) fn started(draft: &mut Draft<'_>, started: &LeaderStarted) -> Done {
     Done::Nothing
 }
 
-/// Brings a machine version into force, unless it or a newer one is.
+/// Activates a machine version, unless the same or a newer version is already active.
 pub(super) fn raise(draft: &mut Draft<'_>, version: MachineVersion) -> Done {
     if version > draft.state.meta.version {
         draft.push(Event::VersionRaised { version });
@@ -59,7 +61,8 @@ pub(super) fn raise(draft: &mut Draft<'_>, version: MachineVersion) -> Done {
     Done::Nothing
 }
 
-/// Adds buckets of regions that the cell knows nothing of. Others have come or gone since, by what other cells said.
+/// Adds the buckets of regions that the cell has no record of. Known regions are left unchanged,
+/// because they may have migrated between cells since.
 pub(super) fn hold_buckets(draft: &mut Draft<'_>, buckets: &Arc<HeldBuckets>) -> Done {
     let held = draft.state.meta.buckets.as_deref();
     if held.is_none_or(|held| !held.knows(buckets)) {

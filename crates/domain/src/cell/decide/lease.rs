@@ -1,6 +1,8 @@
-//! Leases of agents: Suspect, Lost, back, gone; and what becomes of their work.
-//! Promise: courtesy, never safety: whoever speaks is judged by the owner epoch.
-//! Not here: hearing heartbeats (`conversation`).
+//! Agent leases: moves an agent between alive, suspect, lost and gone, and requeues or holds their
+//! work.
+//!
+//! Invariant: leases only affect liveness. Safety comes from the owner epoch, which fences every
+//! action. Heartbeats are received by the `actors` crate.
 
 use std::collections::BTreeSet;
 
@@ -25,22 +27,24 @@ use crate::cell::version::RETURNS_SINCE;
 use crate::ids::{AgentId, Body, CellTime, ConversationId, LogIndex};
 use crate::plan::OnAgentLost;
 
-/// Heartbeats that a leader must have had time for before it calls anybody silent.
+/// Minimum number of heartbeat intervals that a new leader waits before it expires any lease.
 const HEARTBEATS_MIN: u64 = 3;
-/// An agent whose edge the leader has lost is suspect after this, so that open offers go to others
-/// soon, in milliseconds: longer than one heartbeat on its way through another edge.
+/// Time in milliseconds after which an agent becomes suspect if the leader cannot reach their edge.
+/// It is short so that open offers move to other agents quickly, but long enough for one heartbeat
+/// to arrive through another edge.
 const FAULT_SUSPECT_MS: u64 = 6_000;
 
 impl State {
-    /// The conversations that are offered to somebody, each once: no more than there are agents who are asked.
+    /// Returns each conversation with an open offer once. There are at most as many as there are
+    /// open offers.
     pub(super) fn all_offered(&self) -> impl Iterator<Item = &Conversation> {
         let indexes: BTreeSet<_> = self.derived.offers.values().collect();
         let found = indexes.into_iter();
         found.filter_map(|index| self.conversations.get(index).map(|found| &**found))
     }
 
-    /// How long an agent may be silent before the leader proposes Suspect; `our_fault` says that
-    /// the agent's edge is out of reach.
+    /// Returns how long, in milliseconds, an agent may be silent before the leader proposes
+    /// `Suspect`. `our_fault` means that the agent's edge is unreachable.
     pub fn suspect_silence_ms(&self, our_fault: bool) -> u64 {
         let usual = self.plan().map_or(15_000, |plan| plan.policy.suspect_ms);
         if our_fault {
@@ -50,12 +54,13 @@ impl State {
         }
     }
 
-    /// How long an agent may be silent before the leader proposes Lost.
+    /// Returns how long, in milliseconds, an agent may be silent before the leader proposes `Lost`.
     pub fn lost_silence_ms(&self, name: &AgentId, our_fault: bool) -> u64 {
         self.lost_for_ms(self.lost_after_ms(name), our_fault)
     }
 
-    /// Whether a queue's policy is due for work of a lost agent whose edge is out of reach.
+    /// Returns true if the agent is lost and, assuming their edge is unreachable, the
+    /// `on_agent_lost` policy is due for any of their conversations.
     pub fn is_lost_work_due(&self, name: &AgentId, now: CellTime) -> bool {
         let lost = self.agent(name);
         lost.filter(|agent| agent.lease == LeaseState::Lost)
@@ -66,7 +71,8 @@ impl State {
             })
     }
 
-    /// The time of a queue or of the floor, or the one for a site that is down where that is shorter.
+    /// Returns the lost timeout `usual_ms`, or the site-down timeout if `our_fault` is set and that
+    /// is shorter.
     fn lost_for_ms(&self, usual_ms: u64, our_fault: bool) -> u64 {
         let policy = self.plan().map(|plan| &plan.policy);
         match policy {
@@ -75,8 +81,11 @@ impl State {
         }
     }
 
-    /// Conversations of an agent for which the silence has been long enough: those that the agent has, and, where the site is
-    /// down, those on hold whose customers wait for an answer. For them the queue's own time is a deadline of the index.
+    /// Returns the agent's conversations whose lost timeout has expired.
+    ///
+    /// These are active conversations and, if the agent's site is down, conversations on hold whose
+    /// customer awaits a reply. In other cases, the deadline index handles the timeout of
+    /// conversations on hold.
     fn lost_work(
         &self,
         name: &AgentId,
@@ -106,16 +115,18 @@ impl State {
         work
     }
 
-    /// Whether others serve a conversation on hold once its agent is lost: its customer waits for an answer, and the queue does
-    /// not keep the work of lost agents for them.
+    /// Returns true if a conversation on hold should be requeued when its agent is lost: the
+    /// customer awaits a reply and the queue's policy is `Requeue`.
     fn is_passed_on(&self, conversation: &Conversation) -> bool {
         let rules = self.rules(conversation);
         let policy = rules.map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost);
         policy == OnAgentLost::Requeue && conversation.is_owed_an_answer()
     }
 
-    /// What an agent has with a login of this cell. What goes with one of another cell, whose leader hears the agent, is not
-    /// lost with a login that is left here.
+    /// Returns the conversations that an agent has through a session in this cell.
+    ///
+    /// Conversations that they have as a remote agent are excluded. Another cell's leader receives
+    /// those heartbeats, so a stale local session must not affect them.
     fn own_work(&self, name: &AgentId) -> impl Iterator<Item = &LogIndex> {
         let index = self.derived.agents.get(name).into_iter();
         let has = index.flat_map(|index| index.conversations.iter());
@@ -139,7 +150,8 @@ pub(super) fn lease(draft: &mut Draft<'_>, lease: &Lease) -> Result<Done, Refusa
     let Some(agent) = draft.agent_now(name) else {
         return Ok(Done::Nothing);
     };
-    // Lost once more, by an edge that has gone meanwhile: queues that still waited wait no longer.
+    // A second `Lost` report means that the agent's edge has since become unreachable, so the
+    // shorter site-down timeout now applies.
     let sooner = lease.state == LeaseState::Lost && lease.our_fault;
     if agent.session != Some(lease.session) || (agent.lease == lease.state && !sooner) {
         return Ok(Done::Nothing);
@@ -186,7 +198,7 @@ fn conversations_of(draft: &Draft<'_>, name: &AgentId) -> Vec<ConversationId> {
         .collect()
 }
 
-/// Takes back every open offer of some agents.
+/// Rescinds all open offers to the given agents.
 pub(super) fn rescind_offers(draft: &mut Draft<'_>, names: &[&AgentId]) {
     let state = draft.state;
     let named = names.iter();
@@ -200,16 +212,16 @@ pub(super) fn rescind_offers(draft: &mut Draft<'_>, names: &[&AgentId]) {
     }
 }
 
-/// Which waiting conversations are let go of.
+/// Selects which conversations stop waiting for a specific agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LetGo {
-    /// Those kept for a while.
+    /// Only conversations that wait for the agent for a limited time.
     HeldForAWhile,
-    /// Those, and the agent's own line.
+    /// All conversations that wait for the agent, including their personal queue.
     All,
 }
 
-/// Lets conversations that wait for this agent alone be offered to everybody.
+/// Makes conversations that wait exclusively for this agent available to all agents.
 pub(super) fn let_go(draft: &mut Draft<'_>, name: &AgentId, which: LetGo) {
     let_go_where(draft, name, |conversation| {
         let held_for_a_while = matches!(
@@ -220,7 +232,8 @@ pub(super) fn let_go(draft: &mut Draft<'_>, name: &AgentId, which: LetGo) {
     });
 }
 
-/// Lets those of them be offered to everybody for which `wanted` holds.
+/// Makes conversations that wait exclusively for this agent available to all agents, if `wanted`
+/// returns true for them.
 pub(super) fn let_go_where(
     draft: &mut Draft<'_>,
     name: &AgentId,
@@ -252,7 +265,8 @@ pub(super) fn let_go_where(
 
 fn set_lease(draft: &mut Draft<'_>, name: &AgentId, state: LeaseState, our_fault: bool) {
     let now = draft.now();
-    // The leader has waited for the shortest time that holds for this agent, not for every queue's.
+    // The leader waited for the shortest timeout that applies to this agent. Some queues may have
+    // longer ones.
     let silent_ms = match state {
         LeaseState::Alive | LeaseState::Gone => 0,
         LeaseState::Suspect => draft.state.suspect_silence_ms(our_fault),
@@ -270,7 +284,8 @@ fn set_lease(draft: &mut Draft<'_>, name: &AgentId, state: LeaseState, our_fault
     }
 }
 
-/// No new offers; open ones are taken back at once.
+/// Marks an agent as suspect. They get no new offers, and their open offers are rescinded
+/// immediately.
 fn suspect(draft: &mut Draft<'_>, name: &AgentId, our_fault: bool) {
     set_lease(draft, name, LeaseState::Suspect, our_fault);
     rescind_offers(draft, &[name]);
@@ -283,8 +298,8 @@ fn suspect(draft: &mut Draft<'_>, name: &AgentId, our_fault: bool) {
     }
 }
 
-/// Out of reach: the policy of each conversation's queue holds from that queue's own time on, or from
-/// the time for a site that is down.
+/// Marks an agent as lost. Each conversation's `on_agent_lost` policy applies once its queue's
+/// timeout, or the site-down timeout, has expired.
 fn lose(draft: &mut Draft<'_>, name: &AgentId, our_fault: bool) {
     set_lease(draft, name, LeaseState::Lost, our_fault);
     rescind_offers(draft, &[name]);
@@ -305,7 +320,7 @@ fn lose_work(draft: &mut Draft<'_>, name: &AgentId, our_fault: bool) {
     }
 }
 
-/// What the queue does with an active conversation whose owner is lost.
+/// Applies the queue's `on_agent_lost` policy to an active conversation.
 pub(super) fn owner_lost(draft: &mut Draft<'_>, conversation: &Conversation, active: &Active) {
     let policy = draft
         .state
@@ -328,8 +343,8 @@ pub(super) fn owner_lost(draft: &mut Draft<'_>, conversation: &Conversation, act
     }
 }
 
-/// Who waits on hold for an answer of an agent who is lost is served by others, unless the queue keeps the work of lost
-/// agents for them.
+/// Requeues a conversation on hold whose agent is lost, if the customer awaits a reply and the
+/// queue's policy is `Requeue`.
 pub(super) fn holder_lost(draft: &mut Draft<'_>, conversation: &Conversation, hold: &OnHold) {
     if draft.state.is_passed_on(conversation) {
         let waiting = Waiting {
@@ -340,7 +355,8 @@ pub(super) fn holder_lost(draft: &mut Draft<'_>, conversation: &Conversation, ho
     }
 }
 
-/// The client is heard again: what waited for this agent alone is taken up, as far as units reach.
+/// Marks an agent as alive again, and resumes the conversations that were held for them as far as
+/// their capacity allows.
 pub(super) fn come_back(draft: &mut Draft<'_>, name: &AgentId) {
     let lease = draft
         .agent_now(name)
@@ -364,7 +380,8 @@ pub(super) fn come_back(draft: &mut Draft<'_>, name: &AgentId) {
     have_back(draft, name, load);
 }
 
-/// Whether others are asked for a conversation only because this agent, who had it, was away.
+/// Returns true if a conversation is being offered to other agents only because this agent, its
+/// previous owner, was unreachable.
 fn is_missed_by(state: &State, conversation: &Conversation, name: &AgentId) -> bool {
     let Phase::Offered(offered) = &conversation.phase else {
         return false;
@@ -372,13 +389,14 @@ fn is_missed_by(state: &State, conversation: &Conversation, name: &AgentId) -> b
     let since = conversation.returned_at;
     let had = offered.prefer.as_ref() == Some(name) && since > CellTime(0);
     let mut receipts = conversation.receipts.iter();
-    // Whoever was asked since has had the chance, and may have declined.
+    // If the agent has been offered it since, they had their chance and may have declined.
     let asked = receipts.any(|one| one.at > since && one.chosen.as_ref() == Some(name));
-    // What was decided since without an agent says nothing of who is asked.
+    // Ignore routing decisions that selected no agent, because they do not explain the current
+    // offer.
     let mut newest_first = conversation.receipts.iter().rev();
     let last = newest_first.find(|one| one.chosen.is_some());
     let by_person = last.is_some_and(|last| last.found.is_by_name());
-    // A floor plan of meanwhile may let others alone serve the customer.
+    // A newer routing configuration may no longer allow the agent's site to serve this customer.
     let agent = state.agents.get(name);
     let may_serve = agent.is_some_and(|one| state.may_serve_at(&one.profile.site, conversation));
     had && !asked
@@ -388,8 +406,8 @@ fn is_missed_by(state: &State, conversation: &Conversation, name: &AgentId) -> b
         && !state.is_paused(&conversation.queue)
 }
 
-/// What this agent had and what others are asked for by now waits for this agent again, as far as units reach: nobody has
-/// accepted it yet.
+/// Returns an agent's former conversations to them if those are only offered to other agents and
+/// not yet accepted. Rescinds the offers, as far as the agent's capacity allows.
 fn have_back(draft: &mut Draft<'_>, name: &AgentId, mut load: Load) {
     let Some(agent) = draft.agent_now(name).cloned() else {
         return;
@@ -415,7 +433,8 @@ fn have_back(draft: &mut Draft<'_>, name: &AgentId, mut load: Load) {
     }
 }
 
-/// Takes up one held conversation beside what the agent has after those before it in this step.
+/// Resumes a conversation on hold if the agent has capacity for it, and requeues it otherwise.
+/// `load` includes the conversations already resumed in this step.
 fn take_up_or_requeue(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -431,8 +450,9 @@ fn take_up_or_requeue(
     }
 }
 
-/// A shift stands elsewhere. From its end on nothing waits for the agent alone; when it is over, the agent's work goes back
-/// to its lines, each with a remark.
+/// Updates an agent's shift state. When the shift is ending, conversations stop waiting for this
+/// agent. When it is over, the agent's work is requeued, and each active conversation gets a remark
+/// that explains why.
 pub(super) fn shift(draft: &mut Draft<'_>, set: &SetShift) -> Done {
     let name = &set.agent;
     let known = draft.agent_now(name);
@@ -456,13 +476,13 @@ pub(super) fn shift(draft: &mut Draft<'_>, set: &SetShift) -> Done {
     Done::Nothing
 }
 
-/// Tells whoever takes the work next why it was handed over.
+/// Adds a remark that tells the next agent that the previous agent's shift ended.
 pub(super) fn say_off_shift(draft: &mut Draft<'_>, conversation: &Conversation, name: &AgentId) {
     let said = format!("handed over: the shift of {name} is over");
     draft.remark(conversation, Author::Machine, Body::clear(&said));
 }
 
-/// The session ends: nothing of it stays with the agent.
+/// Ends an agent's session and hands over their work.
 pub(super) fn leave(draft: &mut Draft<'_>, name: &AgentId) {
     hand_over(draft, name);
     let now = draft.now();
@@ -481,7 +501,8 @@ pub(super) fn leave(draft: &mut Draft<'_>, name: &AgentId) {
     }
 }
 
-/// What an agent has or would have goes to others.
+/// Rescinds an agent's offers, releases the conversations that wait for them, and requeues their
+/// work.
 fn hand_over(draft: &mut Draft<'_>, name: &AgentId) {
     rescind_offers(draft, &[name]);
     let_go(draft, name, LetGo::All);
@@ -505,7 +526,8 @@ fn hand_over(draft: &mut Draft<'_>, name: &AgentId) {
     }
 }
 
-/// What an agent who has gone keeps on hold goes to its line, unless it is the customer's to go on.
+/// Requeues a conversation on hold whose agent has left. It stays on hold if it is waiting for the
+/// customer's reply, unless it was held because the agent was lost.
 pub(super) fn pass_on_held(draft: &mut Draft<'_>, conversation: &Conversation, hold: &OnHold) {
     if hold.reason == HoldReason::AgentLost || !awaits_customer(draft, conversation) {
         let waiting = Waiting {
@@ -516,7 +538,7 @@ pub(super) fn pass_on_held(draft: &mut Draft<'_>, conversation: &Conversation, h
     }
 }
 
-/// Ends a conversation that was on hold for too long.
+/// Ends a conversation that has been on hold for too long.
 pub(super) fn hold_over(draft: &mut Draft<'_>, conversation: &Conversation) {
     super::close::end(draft, conversation, Ending::HoldOver, Author::Machine);
 }

@@ -1,6 +1,7 @@
-//! `decide`: one command judged against the state.
-//! Promise: reads only; the answer is events or a typed refusal.
-//! Not here: the changes (`evolve`).
+//! The `decide` step of the ACD: validates one command against the current state.
+//!
+//! It never modifies the state. The outcome is either a batch of events or a typed refusal.
+//! `evolve` applies the events.
 
 mod across;
 mod agent;
@@ -44,12 +45,13 @@ use super::state::State;
 use super::transcript::Author;
 use crate::ids::{AgentId, ConversationId, LogIndex, RequestId, Session};
 
-/// Bytes of one message or remark.
+/// Maximum size in bytes of a message or remark.
 pub const BODY_BYTES_MAX: usize = 64 * 1_024;
-/// A "come back later" that needs no wait of its own, in milliseconds.
+/// Default retry delay for refusals, in milliseconds.
 pub(crate) const RETRY_MS: u64 = 1_000;
 
-/// Judges a command.
+/// Validates a command, adds the resulting events to the batch, and returns the result or a
+/// refusal.
 pub(crate) fn decide(draft: &mut Draft<'_>, command: &Command) -> Result<Done, Refusal> {
     match command {
         Command::LeaderStarted(started) => Ok(leader::started(draft, started)),
@@ -107,8 +109,8 @@ fn archived(draft: &mut Draft<'_>, next: &ArchivedUpto) -> Result<Done, Refusal>
     Ok(Done::Nothing)
 }
 
-/// The conversation that a command concerns, noted before its step begins: the record that the
-/// decision works on, which for an old id is the one in which it goes on.
+/// Returns the conversation that a command will act on, so that it can be recorded before the step
+/// starts. If the command names a conversation that was continued, this is the latest continuation.
 pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
     let of_offer = |offer| state.conversation_of(offer).map(|id| id.index);
     let of_claim = |offer| state.across.claim(offer).map(|claim| claim.conversation);
@@ -131,7 +133,8 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
         .map(|found| found.id.index)
 }
 
-/// A conversation by its id. One that is not here and was opened before something left may have left too.
+/// Looks up a conversation by ID. If it is missing but may have been archived, the refusal tells
+/// the caller to retry.
 pub(crate) fn find(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
     state.conversation(id).ok_or_else(|| {
         if state.may_have_left(id) {
@@ -145,7 +148,7 @@ pub(crate) fn find(state: &State, id: ConversationId) -> Result<&Arc<Conversatio
     })
 }
 
-/// Refuses a change of what was sealed.
+/// Refuses changes to a sealed conversation.
 pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal> {
     if conversation.is_sealed() {
         return Err(wrong_state(conversation));
@@ -153,12 +156,12 @@ pub(crate) fn check_unsealed(conversation: &Conversation) -> Result<(), Refusal>
     Ok(())
 }
 
-/// A conversation by its id, or the one in which it goes on.
+/// Looks up a conversation by ID and follows it to its latest continuation.
 pub(crate) fn find_last(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
     find(state, id).map(|found| state.last_of(found))
 }
 
-/// Refuses what a conversation that was set aside does not take.
+/// Refuses the command if the conversation is quarantined.
 pub(crate) fn check_sound(conversation: &Conversation) -> Result<(), Refusal> {
     match conversation.quarantined {
         None => Ok(()),
@@ -170,7 +173,7 @@ pub(crate) fn check_sound(conversation: &Conversation) -> Result<(), Refusal> {
     }
 }
 
-/// The phase does not allow what was asked.
+/// Builds the refusal for a command that the conversation's current phase does not allow.
 pub(crate) fn wrong_state(conversation: &Conversation) -> Refusal {
     if conversation.phase.is_over() {
         return Refusal::ConversationClosed {
@@ -183,7 +186,7 @@ pub(crate) fn wrong_state(conversation: &Conversation) -> Refusal {
     }
 }
 
-/// The login in force is the one that the command carries, here or in the agent's own cell.
+/// Checks that `session` is the agent's current session, either in this cell or as a remote agent.
 pub(crate) fn check_session(
     state: &State,
     agent: &AgentId,
@@ -205,7 +208,7 @@ pub(crate) fn check_session(
     })
 }
 
-/// Who acts, as the transcript names them.
+/// Converts an actor to the author recorded in the transcript.
 pub(crate) fn author_of(actor: &Actor) -> Author {
     match actor {
         Actor::Customer => Author::Customer,
@@ -215,7 +218,7 @@ pub(crate) fn author_of(actor: &Actor) -> Author {
     }
 }
 
-/// Who acts, as the table of requests names them.
+/// Converts an actor to the principal recorded in the idempotency table.
 pub(crate) fn principal_of(actor: &Actor) -> Principal {
     match actor {
         Actor::Customer => Principal::Customer,
@@ -225,7 +228,8 @@ pub(crate) fn principal_of(actor: &Actor) -> Principal {
     }
 }
 
-/// Our side speaks in the present epoch, and an agent is the owner.
+/// Fences agents and bots: checks that the actor has the current owner epoch and owns the
+/// conversation. Customers and supervisors always pass.
 pub(crate) fn check_voice(
     state: &State,
     conversation: &Conversation,
@@ -267,7 +271,8 @@ pub(crate) fn check_voice(
     }
 }
 
-/// The first answer to a request of this conversation, if it is a copy.
+/// Returns the original result if this request is a retry of one that the conversation has already
+/// processed.
 pub(crate) fn copy_of(
     conversation: &Conversation,
     actor: &Actor,
@@ -282,7 +287,7 @@ pub(crate) fn copy_of(
     )
 }
 
-/// A request that this conversation remembers.
+/// Describes a request to be recorded in the conversation's idempotency table.
 pub(crate) fn request<'r>(
     conversation: &'r Conversation,
     actor: &Actor,
@@ -298,7 +303,8 @@ pub(crate) fn request<'r>(
     }
 }
 
-/// An agent who acts is there: misses in a row are forgotten, with what they led to.
+/// Clears an agent's missed-offer counts, backoffs and not-responding state. Any action by the
+/// agent shows that they are present.
 pub(crate) fn heal(draft: &mut Draft<'_>, name: &AgentId) {
     let missed = draft
         .agent_now(name)
@@ -308,7 +314,7 @@ pub(crate) fn heal(draft: &mut Draft<'_>, name: &AgentId) {
     }
 }
 
-/// Checks a text's length.
+/// Refuses a field whose length exceeds `limit`.
 pub(crate) fn check_length(
     field: &'static str,
     length: usize,
@@ -324,7 +330,7 @@ pub(crate) fn check_length(
     }
 }
 
-/// Checks a message's or a remark's size.
+/// Refuses a message or remark that is empty or larger than `BODY_BYTES_MAX`.
 pub(crate) fn check_body(body: &crate::ids::Body) -> Result<(), Refusal> {
     if body.bytes.is_empty() {
         return Err(Refusal::MessageEmpty);
@@ -339,7 +345,8 @@ pub(crate) fn check_body(body: &crate::ids::Body) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a remark that a conversation has no room for: unlike a message it opens no next episode.
+/// Refuses a remark if the conversation is full. Unlike a message, a remark does not start a
+/// continuation.
 pub(crate) fn check_remark_fits(
     conversation: &Conversation,
     body: &crate::ids::Body,

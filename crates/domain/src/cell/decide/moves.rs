@@ -1,6 +1,8 @@
-//! Customers and agents who change the cell that answers for them.
-//! Promise: said twice it changes nothing more; nobody's conversation moves, and no agent with work or a login.
-//! Not here: who moves where (`control::home`), asking the other cell (`api`).
+//! Migrates customers and agents between cells.
+//!
+//! These commands are idempotent. Conversations never migrate, and neither do agents who are logged
+//! in or have work. The `topology` crate decides what migrates where, and `api` calls the other
+//! cell.
 
 use std::sync::Arc;
 
@@ -21,7 +23,8 @@ pub(super) fn give_region(draft: &mut Draft<'_>, region: &SiteId) -> Done {
 
 pub(super) fn take_region(draft: &mut Draft<'_>, taken: &Arc<TakeRegion>) -> Done {
     let held = draft.state.meta.buckets.as_deref();
-    // A part that comes again when all is taken would send customers back who have begun here.
+    // Ignore a chunk that is repeated after the migration is complete. It would redirect customers
+    // who have since started a conversation here.
     if held.is_none_or(|held| !held.holds_any(&taken.region)) {
         draft.push(Event::RegionTaken(taken.clone()));
     }

@@ -1,6 +1,7 @@
-//! Offers: shown, accepted, declined, lapsed, taken back.
-//! Promise: the first answer applied wins; a late one learns who or what was first.
-//! Not here: making them (`matching`, `draft`).
+//! The life cycle of an offer: shown, accepted, declined, expired or rescinded.
+//!
+//! Invariant: the first response to be applied wins, and a late response is refused with the
+//! offer's outcome. Offers are created by `matching` through `EventBatch`.
 
 use mutants::{Mutant, planted};
 
@@ -20,9 +21,10 @@ use crate::cell::transcript::ItemKind;
 use crate::ids::{AgentId, CellTime, ChannelId, OwnerEpoch, RequestId};
 use crate::plan::Timers;
 
-/// Bytes of a reason to decline.
+/// Maximum length in bytes of a decline reason.
 const REASON_BYTES_MAX: usize = 128;
-/// An offer that was shown after more than this share of its time had passed was not missed: a quarter.
+/// An expired offer does not count as missed if the client showed it after more than a quarter of
+/// the offer period.
 const SHOWN_LATE_DIVISOR: u64 = 4;
 
 pub(super) fn shown(draft: &mut Draft<'_>, shown: &OfferRef) -> Result<Done, Refusal> {
@@ -42,7 +44,7 @@ pub(super) fn shown(draft: &mut Draft<'_>, shown: &OfferRef) -> Result<Done, Ref
     Ok(Done::Nothing)
 }
 
-/// The open offer that an agent answers, or who was first.
+/// Returns the open offer that an agent is responding to, or a refusal that explains how it ended.
 fn open_offer<'s>(
     state: &'s State,
     named: &OfferRef,
@@ -62,7 +64,7 @@ fn open_offer<'s>(
     Ok((conversation, offered, offer))
 }
 
-/// What a late answer learns.
+/// Builds the refusal for a response to an offer that is no longer open.
 fn too_late(state: &State, named: &OfferRef) -> Refusal {
     let Some(ended) = state.ended_offer(named.offer) else {
         return Refusal::OfferNotFound { offer: named.offer };
@@ -88,7 +90,7 @@ fn too_late(state: &State, named: &OfferRef) -> Refusal {
     }
 }
 
-/// The first answer of this agent to the same request about this offer.
+/// Returns the original result if this response to an offer is a retry.
 fn answered(
     state: &State,
     named: &OfferRef,
@@ -218,7 +220,8 @@ pub(super) fn decline(draft: &mut Draft<'_>, decline: &Decline) -> Result<Done, 
     Ok(done)
 }
 
-/// Takes the offers to some agents back: nobody missed anything. One call for all whom one step withdraws.
+/// Rescinds the offers to the given agents without counting them as missed. Call this once per
+/// step, with all affected agents.
 pub(super) fn rescind(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -235,7 +238,8 @@ pub(super) fn rescind(
     }
 }
 
-/// Offers have ended without an owner: others stay open, or the work goes back to its place.
+/// Removes offers that ended without being accepted. Other offers stay open. If none remain, the
+/// conversation returns to its queue position.
 fn go_on_without(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -251,8 +255,8 @@ fn go_on_without(
     }
 }
 
-/// The offers of a conversation have lapsed: the work goes back to its place; whoever was asked missed it, unless we are
-/// to blame.
+/// Expires a conversation's offers and returns it to its queue position. Each agent is charged with
+/// a missed offer unless a server-side problem caused it.
 pub(super) fn lapse(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -281,7 +285,7 @@ pub(super) fn lapse(
     }
 }
 
-/// The planted bug: every open offer lapses at once.
+/// Expires all open offers immediately. Only used by a mutant.
 pub(super) fn lapse_all(draft: &mut Draft<'_>) {
     let state = draft.state;
     for conversation in state.conversations() {
@@ -291,8 +295,8 @@ pub(super) fn lapse_all(draft: &mut Draft<'_>) {
     }
 }
 
-/// A leader has started since the offer was made, its client showed it late, or the leader cannot
-/// reach that client's edge.
+/// Returns true if a server-side problem may have caused the miss: the leader changed after the
+/// offer was made, the client showed the offer late, or the client's edge is unreachable.
 fn is_our_fault(state: &State, offered: &Offered, offer: &Offer, tick: &Tick) -> bool {
     let made_at = offered.made_at;
     let late = |shown: CellTime| shown.since_ms(made_at) > offered.period_ms / SHOWN_LATE_DIVISOR;
@@ -302,7 +306,8 @@ fn is_our_fault(state: &State, offered: &Offered, offer: &Offer, tick: &Tick) ->
         || tick.unreachable.contains(&offer.agent)
 }
 
-/// Counts a missed offer: a pause that doubles, and Not Responding after several in a row.
+/// Counts a missed offer (RONA). The agent's backoff doubles with each miss, and after `max_missed_offers`
+/// consecutive misses they are marked as not responding.
 pub(super) fn miss(
     agent: &mut Agent,
     (channel, made_at): (&ChannelId, CellTime),
@@ -328,7 +333,8 @@ pub(super) fn miss(
         }
     };
     let pause = &mut agent.channels[at];
-    // Offers that were open when one of them lapsed were missed by one absence.
+    // Offers that were already open at the previous miss belong to the same absence and count only
+    // once.
     if made_at < pause.missed_at {
         return;
     }
@@ -348,8 +354,10 @@ pub(super) fn miss(
     pause.not_responding = pause.misses >= timers.misses_max;
 }
 
-/// Counts so many offers that end now, and have lapsed or not, among those of the last minute; whether agents' states
-/// stand still.
+/// Checks the queue for a spike of expired offers in the last minute, including the `ends` offers
+/// that end now, and raises an alarm when one starts.
+///
+/// Returns true during a spike, when misses are not counted against agents.
 fn watch_spike(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -382,7 +390,7 @@ fn watch_spike(
     spike
 }
 
-/// Says of every queue whose spike has passed with time alone that it has.
+/// Clears the spike flag of every queue whose expired offers have aged out of the window.
 pub(crate) fn spikes_over(draft: &mut Draft<'_>) {
     let state = draft.state;
     for record in state.queues.values() {

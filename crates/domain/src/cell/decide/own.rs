@@ -1,7 +1,9 @@
-//! Acts in a conversation that somebody owns: hold, resume, remarks, wrap-up's end; and presence, release.
-//! Promise: a hold frees the units; a resume takes them in the same entry or is refused, of an agent of another cell as
-//! soon as that cell has given them.
-//! Not here: passing it on (`transfer`), ending it (`close`).
+//! Actions during the handling of a conversation: hold, resume, remarks and finishing wrap-up. Also
+//! handles customer presence and release from quarantine.
+//!
+//! Invariants: a hold frees the agent's capacity units. A resume either reserves them again in the
+//! same entry or is refused. For a remote agent, the resume completes once their cell grants a
+//! reservation. Transfers are in `transfer`, and closing is in `close`.
 
 use super::across::ask_to_resume;
 use super::send::with_room;
@@ -34,7 +36,8 @@ pub(super) fn presence(
     }
     let gone = match (presence.attached, conversation.gone) {
         (true, _) => None,
-        // The grace for our fault counts from the last report, when the customer can reach us again.
+        // After a server-side outage, the grace period starts at the latest report, when the
+        // customer can reconnect.
         (false, _) if presence.our_fault => Some(Gone {
             at: draft.now(),
             our_fault: true,
@@ -105,7 +108,7 @@ pub(super) fn hold(draft: &mut Draft<'_>, act: &OwnerAct) -> Result<Done, Refusa
     Ok(done)
 }
 
-/// Only the owner, or a supervisor, acts as the owner.
+/// Checks that the caller is the conversation's owner or a supervisor.
 fn check_owner(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -129,7 +132,8 @@ fn check_owner(
     }
 }
 
-/// Frees the owner's units; who speaks for our side stays.
+/// Puts a conversation on hold and frees its capacity units. The owner and the owner epoch do not
+/// change.
 pub(super) fn put_on_hold(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -177,7 +181,8 @@ pub(super) fn resume(draft: &mut Draft<'_>, act: &OwnerAct) -> Result<Done, Refu
     Ok(done)
 }
 
-/// Units that a held conversation's owner has free for it, or the refusal.
+/// Returns the capacity units needed to resume a conversation on hold, or a refusal if the owner is
+/// unreachable or at capacity.
 pub(super) fn units_for(
     draft: &Draft<'_>,
     conversation: &Conversation,
@@ -186,7 +191,8 @@ pub(super) fn units_for(
     units_beside(draft, conversation, hold, &draft.load(&hold.agent))
 }
 
-/// Units that the owner of a held conversation would have free for it beside this load.
+/// Returns the capacity units needed to resume a conversation on hold on top of `load`, or a
+/// refusal if the owner is unreachable or at capacity.
 pub(super) fn units_beside(
     draft: &Draft<'_>,
     conversation: &Conversation,
@@ -208,13 +214,14 @@ pub(super) fn units_beside(
         .map_err(|_: Exclusion| at_capacity(draft.state, name, &conversation.channel))
 }
 
-/// The refusal of an agent who can take no more for now: by the outsourcers' contract, or without free units.
+/// Builds the refusal for an agent who cannot take more work, either because of the outsourcer
+/// contract limit or because they are at capacity.
 pub(super) fn at_capacity(state: &State, agent: &AgentId, channel: &ChannelId) -> Refusal {
     let by_contract = state.refused_by_contract(agent);
     by_contract.unwrap_or_else(|| without_units(state, agent, channel))
 }
 
-/// The refusal of an agent without free units.
+/// Builds the refusal for an agent who has too few free capacity units.
 pub(super) fn without_units(state: &State, agent: &AgentId, channel: &ChannelId) -> Refusal {
     let capacity = state.agents.get(agent);
     let capacity = capacity.map_or(0, |found| found.profile.capacity);
@@ -225,7 +232,8 @@ pub(super) fn without_units(state: &State, agent: &AgentId, channel: &ChannelId)
     }
 }
 
-/// Makes a held conversation active again; its owner's units are taken in this step.
+/// Makes a conversation on hold active again and reserves its owner's capacity units in the same
+/// step.
 pub(super) fn take_up(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -252,7 +260,8 @@ pub(super) fn take_up(
     );
 }
 
-/// Whether our side wrote last, in this step or before, so that the customer's silence counts.
+/// Returns true if the last message, including any added in this step, is not from the customer.
+/// The customer idle timers run only in that case.
 pub(super) fn awaits_customer(draft: &Draft<'_>, conversation: &Conversation) -> bool {
     let by_us = |item: &Item| Some(item.message()?.author != Author::Customer);
     let mut of_this_step = draft.events.iter().rev();
@@ -277,7 +286,8 @@ pub(super) fn finish_wrap_up(draft: &mut Draft<'_>, act: &OwnerAct) -> Result<Do
         return Err(wrong_state(conversation));
     };
     let by_agent = match &act.by {
-        // The close has raised the epoch, and nobody else can own it any more: the login is enough.
+        // Closing already raised the epoch and the owner can no longer change, so checking the
+        // session is enough.
         Actor::Agent { agent, session, .. } => {
             check_session(draft.state, agent, *session)?;
             if *agent != wrap_up.agent {
@@ -313,7 +323,7 @@ pub(super) fn finish_wrap_up(draft: &mut Draft<'_>, act: &OwnerAct) -> Result<Do
     Ok(done)
 }
 
-/// Ends after-contact work: units are free, the agent's idle time begins.
+/// Ends wrap-up, which frees the agent's capacity units and starts their idle time.
 pub(super) fn end_wrap_up(draft: &mut Draft<'_>, conversation: &Conversation) {
     let Phase::WrapUp(wrap_up) = &conversation.phase else {
         return;
@@ -339,7 +349,7 @@ pub(super) fn end_wrap_up(draft: &mut Draft<'_>, conversation: &Conversation) {
     });
 }
 
-/// Who ended it for the customer, as the transcript says.
+/// Returns who closed the conversation, according to the transcript.
 fn closed_by(conversation: &Conversation) -> Author {
     let mut newest_first = conversation.items.iter().rev();
     let ends = newest_first.find_map(|item| match item.kind {

@@ -1,7 +1,10 @@
-//! A new floor plan: taken if its version is higher, void otherwise.
-//! Promise: total; whoever the plan lacks keeps the work in hand and gets no more; nobody keeps a customer whom the plan lets be
-//! served elsewhere alone.
-//! Not here: what the plan may contain (`control`), what adopting changes (`evolve::plan`).
+//! Adopts a new routing configuration if its version is higher than the active one, and ignores it
+//! otherwise.
+//!
+//! This never fails. An agent who was removed from the configuration keeps their current work but
+//! gets no more. An agent whose site no longer satisfies a customer's residency restriction loses
+//! that conversation. The `topology` crate validates configurations, and `evolve::routing_config`
+//! applies them.
 
 use super::lease::{LetGo, let_go, let_go_where};
 use super::offer::rescind;
@@ -44,14 +47,15 @@ pub(super) fn adopt(draft: &mut Draft<'_>, plan: &VersionedPlan) -> Done {
     Done::Nothing
 }
 
-/// An agent's profile by a new plan. Whom that lacks, it leaves as the agent was.
+/// Returns an agent's profile in the new routing configuration, or their current profile if the
+/// configuration omits them.
 fn profile_by<'s>(state: &'s State, plan: &'s FloorPlan, name: &AgentId) -> Option<&'s AgentPlan> {
     let before = || state.agents.get(name).map(|agent| &*agent.profile);
     plan.agents.get(name).or_else(before)
 }
 
-/// Whether an agent sits where a new plan does not let a conversation's customer be served. Where it lacks the account, the bound
-/// holds that was there.
+/// Returns true if the new routing configuration does not allow the agent's site to serve this
+/// conversation. If it omits the channel account, the previous residency restriction applies.
 fn is_outside(
     (state, plan): (&State, &FloorPlan),
     conversation: &Conversation,
@@ -65,8 +69,8 @@ fn is_outside(
     !residency.allows(&profile.site)
 }
 
-/// Takes open offers back from agents of this cell whom the new plan lacks, and from everybody who sits outside by it: all of one
-/// conversation at once.
+/// Rescinds open offers to local agents who were removed from the configuration and to any agent
+/// who would violate residency. The offers of one conversation are rescinded together.
 fn take_offers_back(draft: &mut Draft<'_>, plan: &FloorPlan) {
     let state = draft.state;
     for conversation in state.all_offered() {
@@ -85,8 +89,9 @@ fn take_offers_back(draft: &mut Draft<'_>, plan: &FloorPlan) {
     }
 }
 
-/// Whoever sits outside by the new plan hands over what is in hand or on hold, of whatever cell the agent is, and whether the plan
-/// has the agent or not.
+/// Requeues active and held conversations, and ends wrap-up, where the agent would violate
+/// residency under the new configuration. This includes remote agents and agents that the
+/// configuration omits.
 fn hand_over_outside(draft: &mut Draft<'_>, plan: &FloorPlan) {
     let state = draft.state;
     for (name, index) in &state.derived.agents {
@@ -116,7 +121,8 @@ fn hand_over_outside(draft: &mut Draft<'_>, plan: &FloorPlan) {
     }
 }
 
-/// Lets go of what waits for one agent who, by the new plan, can never hold it.
+/// Releases conversations that wait for a specific agent who can never handle them under the new
+/// configuration.
 fn let_go_of_vain(draft: &mut Draft<'_>, plan: &FloorPlan) {
     let state = draft.state;
     for (name, profile) in &plan.agents {

@@ -1,13 +1,14 @@
-//! Setting a conversation aside after a defect, and what everybody who had it is told.
-//! Promise: `Quarantined` alone is enough for the state; the events beside it tell and count.
-//! Not here: catching the defect (`apply`).
+//! Quarantines a conversation after a state machine defect, and notifies the agents involved.
+//!
+//! The `Quarantined` event alone makes the state consistent. The other events only notify clients
+//! and update counters. Defects are caught in `apply`.
 
 use crate::cell::conversation::{Conversation, Ending, Phase};
 use crate::cell::draft::{Draft, next_epoch};
 use crate::cell::event::{Event, Tally};
 use crate::cell::floor::OfferOutcome;
 
-/// Takes a conversation from whoever has it and sets it aside.
+/// Takes a conversation away from its agents and quarantines it.
 pub(crate) fn quarantine(draft: &mut Draft<'_>, conversation: &Conversation) {
     let (id, index) = (conversation.id, draft.index());
     draft.end_work(conversation);

@@ -1,6 +1,8 @@
-//! Messages: stored once, in order, in the conversation or in the one in which it goes on.
-//! Promise: the same id again gives the first answer and changes nothing, also after closing.
-//! Not here: opening (`intake`).
+//! Stores messages exactly once and in order. When a conversation is full, it is continued in a new
+//! one.
+//!
+//! Invariant: a retry with the same ID returns the original result and changes nothing, even after
+//! the conversation has closed. A customer's first message is handled in `intake`.
 
 use std::borrow::Cow;
 
@@ -23,8 +25,8 @@ use crate::cell::state::State;
 use crate::cell::transcript::{Author, HoldReason, ItemKind, Message, RequeueReason};
 use crate::ids::{Body, ConversationId};
 
-/// Full episodes in which a message's id is looked for: of 2,000 messages each, more than anybody
-/// writes within the time that a client goes on retrying.
+/// Maximum number of earlier, full conversations that are searched for a message ID. Each holds
+/// 2,000 messages, so this is far more than can be sent while a client is still retrying.
 const CONTINUATIONS_MAX: usize = 64;
 
 pub(super) fn send(draft: &mut Draft<'_>, send: &Send) -> Result<Done, Refusal> {
@@ -59,7 +61,8 @@ pub(super) fn send(draft: &mut Draft<'_>, send: &Send) -> Result<Done, Refusal> 
     Ok(Done::Sent(sent))
 }
 
-/// The first answer to a message with this id, here, where it goes on, or where it came from.
+/// Returns the original result of a message with this ID, searching the conversation, its
+/// continuations and its predecessors.
 fn first_answer(
     state: &State,
     named: &Conversation,
@@ -90,7 +93,8 @@ fn first_answer(
     Ok(None)
 }
 
-/// The first answer to a message of this conversation.
+/// Returns the original result if this conversation already contains the message. Refuses if the ID
+/// was used with a different body.
 pub(crate) fn recall_message(
     conversation: &Conversation,
     id: &crate::ids::RequestId,
@@ -131,7 +135,7 @@ fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Ref
     }
 }
 
-/// Stores a message, in the next episode if this one is full.
+/// Stores a message. If the conversation is full, starts a continuation and stores it there.
 pub(super) fn store(draft: &mut Draft<'_>, conversation: &Conversation, message: Message) -> Sent {
     let bytes = conversation.message_bytes + message.body.bytes.len() as u64;
     if !conversation.is_full() && bytes <= MESSAGE_BYTES_MAX {
@@ -162,7 +166,8 @@ fn append(draft: &mut Draft<'_>, conversation: &Conversation, message: Message) 
     }
 }
 
-/// A customer who writes is there; a held conversation goes to its agent or to its line.
+/// Reacts to a customer message: restarts the abandon timeout, and resumes or requeues the
+/// conversation if it is on hold.
 fn customer_wrote(draft: &mut Draft<'_>, conversation: &Conversation) {
     if let Some(gone) = conversation.gone {
         let gone = Some(Gone {
@@ -185,7 +190,7 @@ fn customer_wrote(draft: &mut Draft<'_>, conversation: &Conversation) {
     {
         return;
     }
-    // Who has gone home may still be logged in.
+    // An agent whose shift is over may still be logged in.
     let is_off = draft
         .agent_now(&hold.agent)
         .is_some_and(|agent| agent.is_off());
@@ -198,7 +203,8 @@ fn customer_wrote(draft: &mut Draft<'_>, conversation: &Conversation) {
     }
 }
 
-/// The conversation for an act of its owner: itself, or the next episode if it is full.
+/// Returns a conversation with room for more transcript items: this one, or a new continuation if
+/// it is full.
 pub(super) fn with_room<'c>(
     draft: &mut Draft<'_>,
     conversation: &'c Conversation,
@@ -210,7 +216,8 @@ pub(super) fn with_room<'c>(
     }
 }
 
-/// Closes a full conversation and opens the one in which it goes on: same owner, units, place and requests.
+/// Closes a full conversation and opens its continuation, with the same owner, capacity units,
+/// queue position and idempotency table.
 fn go_on(draft: &mut Draft<'_>, conversation: &Conversation) -> Conversation {
     let to = ConversationId {
         cell: draft.state.meta.cell,
@@ -266,7 +273,8 @@ fn go_on(draft: &mut Draft<'_>, conversation: &Conversation) -> Conversation {
     next
 }
 
-/// The phase in which the next episode begins; an offer goes back to the line, because it names an old epoch.
+/// Returns the initial phase of a continuation. An offered conversation is requeued, because its
+/// offers carry the old owner epoch.
 fn carried_on(phase: &Phase) -> Phase {
     match phase {
         Phase::Offered(offered) => Phase::Queued(Waiting {

@@ -1,6 +1,9 @@
-//! What customers say after the opening: a later one tells more of them, and their first words find the queue.
-//! Promise: age and place stay; nobody who waits is sent away, and nobody is taken from where a person has put them.
-//! Not here: which row of the intake table fits (`intake`), reading the words (the leader).
+//! Updates a conversation after it has opened: merges customer details from a later `Open`, and
+//! classifies it by its first message.
+//!
+//! Invariants: the conversation keeps its age and queue position, a waiting customer is never
+//! rejected, and a manual routing choice is never overridden. Intake rules are matched in `intake`,
+//! and the leader runs the classifier.
 
 use std::sync::Arc;
 
@@ -20,8 +23,11 @@ use crate::cell::version::RETURNS_SINCE;
 use crate::ids::QueueId;
 use crate::plan::QueuePlan;
 
-/// Takes over what a later opening says of the customer. What it leaves out stays known. The record as it is then, if that changes
-/// it: what goes on in another conversation begins with it.
+/// Merges the customer details of a later `Open` into a conversation. Omitted details keep their
+/// values.
+///
+/// Returns the updated record if anything changed, so that a continuation created in the same step
+/// starts from it.
 pub(super) fn describe(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -48,7 +54,7 @@ pub(super) fn describe(
             .collect(),
     };
     let attributes = attributes::joined(plan, &conversation.attributes, open);
-    // Clients say the same at each opening.
+    // Clients usually send the same details with every `Open`.
     if display_name == conversation.display_name
         && language == conversation.language
         && topics == conversation.topics
@@ -69,13 +75,14 @@ pub(super) fn describe(
     Some(known)
 }
 
-/// Sorts a conversation by its first words, as if they had come with the opening.
+/// Classifies and routes a conversation by its first message, as if that message had arrived with
+/// the `Open`.
 pub(super) fn sort(draft: &mut Draft<'_>, sort: &Sort) -> Result<Done, Refusal> {
     let state = draft.state;
     let conversation = find_last(state, sort.conversation)?;
     let plan = state.plan();
     let account = plan.and_then(|plan| plan.accounts.get(&conversation.account));
-    // Somebody may have taken it meanwhile.
+    // An agent may have accepted the conversation in the meantime.
     let (Some(plan), Some(account), Some(_)) = (plan, account, conversation.first_words()) else {
         return Ok(Done::Nothing);
     };
@@ -86,7 +93,7 @@ pub(super) fn sort(draft: &mut Draft<'_>, sort: &Sort) -> Result<Done, Refusal> 
         let rules = draft.rules(conversation)?;
         sorted.urgency_asked = place.urgency;
         sorted.urgency = sorted.urgency_in(rules);
-        // What it was given before it keeps: nothing moves a place in line back.
+        // Keep any earlier boost, because a queue position never moves back.
         sorted.boost_asked_ms = place.boost_asked_ms.max(conversation.boost_asked_ms);
         let boost_ms = sorted.boost_asked_ms.min(rules.boost_ms_max);
         sorted.boost_ms = boost_ms.max(conversation.boost_ms);
@@ -101,7 +108,7 @@ pub(super) fn sort(draft: &mut Draft<'_>, sort: &Sort) -> Result<Done, Refusal> 
     let rules = match open {
         Ok(rules) => rules,
         Err(refusal) => {
-            // It waits on where it is.
+            // The target queue refused it, so the conversation stays in its current queue.
             draft.push(Event::Described {
                 conversation: Arc::new(sorted),
             });
@@ -122,8 +129,11 @@ pub(super) fn sort(draft: &mut Draft<'_>, sort: &Sort) -> Result<Done, Refusal> 
     Ok(Done::Nothing)
 }
 
-/// How it waits in the queue to which its first words lead: for the agent who knows the customer, if it would after an opening
-/// there. Who waits for that agent already does not begin anew, and who has waited in vain does not wait once more.
+/// Applies last-agent routing in the queue chosen by classification, as if the conversation had
+/// opened there.
+///
+/// A wait for the same agent keeps its start time, and a wait that has already expired is not
+/// repeated.
 fn waits_there(
     state: &State,
     conversation: &Conversation,
@@ -159,7 +169,8 @@ fn ordered(why: &str, to: Option<&QueueId>) -> Box<Order> {
 }
 
 impl State {
-    /// Whether a conversation would stand elsewhere, or otherwise, if it were opened now.
+    /// Returns true if classifying the conversation with `open` would change its queue or priority,
+    /// or increase its boost.
     pub fn would_move(&self, found: &Conversation, open: &Open) -> bool {
         let plan = self.plan();
         let account = plan.and_then(|plan| plan.accounts.get(&found.account));

@@ -1,6 +1,9 @@
-//! A supervisor's hands: taking work from its agent, naming an agent for it, stopping a queue.
-//! Promise: place and age stay; who did it and why is recorded with it; one owner or one line after it.
-//! Not here: transfers (`transfer`), ends (`close`), an agent's intent (`agent`), release (`own`).
+//! Supervisor actions: requeuing a conversation, assigning it to an agent, and pausing or resuming
+//! a queue.
+//!
+//! Invariants: a conversation keeps its age and queue position, and ends up with exactly one owner
+//! or in exactly one queue. Each action records the supervisor and their reason. See also
+//! `transfer`, `close`, `agent` for status changes, and `handling` for release from quarantine.
 
 use super::send::with_room;
 use super::transfer::{ForNamed, check_may_serve, for_named, named, take_away, wait_for};
@@ -21,10 +24,10 @@ use crate::cell::state::State;
 use crate::cell::transcript::{Author, RequeueReason};
 use crate::ids::{AgentId, Body, QueueId, RequestId, StaffId};
 
-/// Bytes of a supervisor's reason.
+/// Maximum length in bytes of a supervisor's reason.
 pub(super) const WHY_BYTES_MAX: usize = 1_024;
 
-/// A supervisor's order, for the receipt.
+/// Builds the record of a supervisor's action for the routing decision.
 pub(super) fn order(staff: &StaffId, why: &str, to: Option<&QueueId>) -> Box<Order> {
     Box::new(Order {
         by: Author::Staff(staff.clone()),
@@ -33,8 +36,8 @@ pub(super) fn order(staff: &StaffId, why: &str, to: Option<&QueueId>) -> Box<Ord
     })
 }
 
-/// Writes a supervisor's reason beside the transcript, for whoever takes the work. A conversation that
-/// has no room for it is steered all the same: the receipt tells.
+/// Adds a supervisor's reason as a remark for the next agent. If the conversation is full, the
+/// remark is skipped and only the routing decision records the reason.
 pub(super) fn write_down(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -69,7 +72,8 @@ pub(super) fn requeue(draft: &mut Draft<'_>, act: &Requeue) -> Result<Done, Refu
     Ok(done)
 }
 
-/// Refuses what waits for everybody already, or is not in a person's hands.
+/// Refuses to requeue a conversation unless it is owned by, offered to or waiting for a specific
+/// agent.
 fn check_has_somebody(conversation: &Conversation) -> Result<(), Refusal> {
     match &conversation.phase {
         Phase::Queued(waiting) if waiting.prefer.is_some() => Ok(()),
@@ -78,8 +82,10 @@ fn check_has_somebody(conversation: &Conversation) -> Result<(), Refusal> {
     }
 }
 
-/// Takes it from whoever has it, is asked or waited for. An agent who had it is not asked again for as
-/// long as after a decline: else it would often come straight back, longest idle as that agent is.
+/// Takes a conversation away from its agents and makes it available to the whole queue.
+///
+/// Agents who owned it or had an offer are excluded for as long as after a decline. Otherwise it
+/// would often go straight back to them as the longest idle agent.
 fn take_back(draft: &mut Draft<'_>, conversation: &Conversation) -> Result<(), Refusal> {
     let waiting = Waiting {
         prefer: None,
@@ -161,20 +167,23 @@ pub(super) fn assign(draft: &mut Draft<'_>, act: &Assign) -> Result<Done, Refusa
     Ok(done)
 }
 
-/// Only waiting work is assigned; what somebody owns is passed on by a transfer.
+/// Checks that the conversation is waiting and not already offered to this agent. An owned
+/// conversation must be transferred instead.
 fn check_is_nobodys(conversation: &Conversation, agent: &AgentId) -> Result<(), Refusal> {
     match &conversation.phase {
         Phase::Offered(offered) if offered.to_agent(agent).is_some() => Err(Refusal::NotAllowed {
             actor: "supervisor",
-            act: "assign work to the agent who is asked for it already",
+            act: "assign a conversation to an agent who already has an offer for it",
         }),
         Phase::Queued(_) | Phase::Offered(_) => Ok(()),
         _ => Err(wrong_state(conversation)),
     }
 }
 
-/// Refuses to offer what stands in a paused line, whoever is named. An agent who may wait for it is one
-/// who exists and may serve it.
+/// Refuses to offer a conversation that waits in a paused queue, even to a named agent.
+///
+/// An unknown or ineligible agent is reported first, because the caller may treat the paused
+/// refusal as a reason to wait for that agent.
 pub(super) fn check_not_paused(
     state: &State,
     conversation: &Conversation,
@@ -194,7 +203,8 @@ pub(super) fn check_not_paused(
     })
 }
 
-/// What a supervisor's act on a queue begins with: the first answer, if it is a copy, or its record.
+/// Validates a supervisor's action on a queue. Returns the queue record and, if the request is a
+/// retry, its original result.
 fn begin<'s>(
     state: &'s State,
     act: &QueueAct,

@@ -1,6 +1,7 @@
-//! Transfers: to another line with the full age, or to one agent.
-//! Promise: at every step exactly one owner or one line.
-//! Not here: claims on agents of other cells (`across`).
+//! Transfers a conversation to another queue, where it keeps its age, or to a specific agent.
+//!
+//! Invariant: after every step, the conversation has exactly one owner or is in exactly one queue.
+//! Remote agent requests are in `cross_cell`.
 
 use super::intake::{check_not_full, check_queue, rules_in_force};
 use super::send::with_room;
@@ -24,8 +25,8 @@ use crate::cell::state::State;
 use crate::cell::transcript::ItemKind;
 use crate::ids::{AgentId, ChannelId, QueueId};
 
-/// A conversation that was passed on to a free agent of another cell waits so long for the claim, in milliseconds: as
-/// long as a claim may take, and then some.
+/// Time in milliseconds that a conversation transferred to an available remote agent waits for the
+/// reservation. This is the timeout of a remote agent request plus a margin.
 const CLAIM_WAIT_MS: u64 = 5_000;
 
 pub(super) fn transfer(draft: &mut Draft<'_>, transfer: &Transfer) -> Result<Done, Refusal> {
@@ -63,7 +64,7 @@ pub(super) fn transfer(draft: &mut Draft<'_>, transfer: &Transfer) -> Result<Don
     Ok(done)
 }
 
-/// Who passes it on and, where it is a supervisor, why: the note says it.
+/// Builds the record of who made a transfer. For a supervisor, the transfer note is the reason.
 fn order_of(transfer: &Transfer) -> Result<Box<Order>, Refusal> {
     let to = match &transfer.target {
         Target::Queue(queue) => Some(queue.clone()),
@@ -110,7 +111,7 @@ fn check_may_pass_on(
     }
 }
 
-/// Takes the conversation from whoever has it; the phase after that is the caller's.
+/// Ends the conversation's current offers or handling. The caller must set the next phase.
 pub(super) fn take_away(draft: &mut Draft<'_>, conversation: &Conversation) {
     draft.end_work(conversation);
     match &conversation.phase {
@@ -122,7 +123,7 @@ pub(super) fn take_away(draft: &mut Draft<'_>, conversation: &Conversation) {
     }
 }
 
-/// Lets it wait in a line, whoever had it before, with its age.
+/// Moves a conversation from its current agent or queue into `queue`, keeping its age.
 pub(super) fn to_queue(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -172,7 +173,8 @@ pub(super) fn to_queue(
     Ok(())
 }
 
-/// Offers it to one agent at once, or lets it wait for that agent.
+/// Transfers a conversation to a specific agent: offers it immediately, or makes it wait for that
+/// agent.
 fn to_agent(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -204,29 +206,32 @@ fn to_agent(
     Ok(())
 }
 
-/// What comes of work for an agent whom somebody named.
+/// How a conversation reaches the agent named in a transfer or assignment.
 pub(super) enum ForNamed {
-    /// The agent is asked at once.
+    /// The agent gets an offer immediately.
     Offer {
-        /// What it takes of the agent.
+        /// The capacity units that the offer reserves.
         units: u32,
     },
-    /// It waits for that agent.
+    /// The conversation waits for the agent.
     Wait(Held),
 }
 
-/// How a named agent gets a conversation. One of another cell is asked by a claim: its cell has said that there is
-/// room, and where that has changed meanwhile, anybody may get it.
+/// Decides whether a named agent gets an offer immediately or the conversation waits for them.
+///
+/// A remote agent is reached through a remote agent request. Their cell has already reported free
+/// capacity. If that is no longer true, any agent may get the conversation.
 ///
 /// # Errors
-/// When the agent cannot have it, and waiting was not asked for or would not help.
+/// Returns a refusal if the agent cannot take the conversation, and waiting was not requested or
+/// would not help.
 pub(super) fn for_named(
     draft: &Draft<'_>,
     conversation: &Conversation,
     to: &AgentTarget,
 ) -> Result<ForNamed, Refusal> {
     let state = draft.state;
-    // Nothing waits for who goes home.
+    // Conversations never wait for an agent whose shift is ending or over.
     let goes_home = state
         .agents
         .get(&to.agent)
@@ -247,7 +252,7 @@ pub(super) fn for_named(
     Ok(ForNamed::Wait(held))
 }
 
-/// Lets it wait for one agent alone, whoever had it before.
+/// Queues a conversation exclusively for one agent and raises the owner epoch.
 pub(super) fn wait_for(
     draft: &mut Draft<'_>,
     conversation: &Conversation,
@@ -262,7 +267,7 @@ pub(super) fn wait_for(
     draft.phase(conversation, Phase::Queued(waiting), epoch);
 }
 
-/// The offer to an agent whom somebody named.
+/// Builds the match that offers a conversation to a named agent.
 pub(super) fn named(
     draft: &Draft<'_>,
     name: &AgentId,
@@ -288,7 +293,7 @@ pub(super) fn named(
     })
 }
 
-/// Refuses work that the agent could not hold even with nothing else to do.
+/// Refuses a conversation that the agent could not take even with no other work.
 fn check_ever(
     draft: &Draft<'_>,
     conversation: &Conversation,
@@ -309,7 +314,8 @@ fn check_ever(
     }
 }
 
-/// Refuses one more in a line that is full: an agent's own line is a part of the queue's.
+/// Refuses if the conversation would enter a full queue. An agent's personal queue counts toward
+/// the queue's limit.
 fn check_room(draft: &Draft<'_>, conversation: &Conversation) -> Result<(), Refusal> {
     let rules = rules_in_force(draft.state, &conversation.queue)?;
     if conversation.is_waiting() {
@@ -318,7 +324,8 @@ fn check_room(draft: &Draft<'_>, conversation: &Conversation) -> Result<(), Refu
     check_not_full(draft.state, &conversation.queue, rules)
 }
 
-/// Whether waiting may help: an agent who does not exist or may not serve is refused all the same.
+/// Returns true if the refusal is temporary, so that waiting for the agent may help. An unknown or
+/// ineligible agent is always refused.
 fn can_wait(refusal: &Refusal) -> bool {
     matches!(
         refusal,
@@ -330,7 +337,8 @@ fn can_wait(refusal: &Refusal) -> bool {
     )
 }
 
-/// Whether the agent may have it: known, logged in as far as this cell knows, not its holder, with the skills.
+/// Checks that the target agent may serve the conversation. The agent must exist, not already have
+/// it, satisfy residency and, if local, be logged in with the required skills.
 pub(super) fn check_may_serve(
     state: &State,
     conversation: &Conversation,
@@ -374,8 +382,8 @@ fn known<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
         })
 }
 
-/// Whether an agent is logged in and has the skills of a queue. Another cell has said so of its own, whom a supervisor may have put
-/// into another group there.
+/// Checks that an agent is logged in and has the skills for a queue. Remote agents are skipped:
+/// their own cell has checked them, and a supervisor may have reassigned them there.
 fn check_able(
     state: &State,
     agent: &Agent,
@@ -402,7 +410,8 @@ fn check_able(
     }
 }
 
-/// Units that the agent has free for it, or why the transfer is refused. Of an agent of another cell none are known.
+/// Returns the capacity units that the conversation needs from the target agent, or the reason for
+/// refusing the transfer. Returns 0 for a remote agent, whose capacity is unknown here.
 fn check_target(
     draft: &Draft<'_>,
     conversation: &Conversation,
@@ -422,7 +431,8 @@ fn check_target(
     }
 }
 
-/// Units that an agent of this cell has free for one more conversation of a channel.
+/// Returns the capacity units that one more conversation on `channel` needs, or a refusal if the
+/// local agent cannot take it.
 fn room(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusal> {
     let name = &agent.name;
     let load = state.load_of(name);
@@ -440,7 +450,8 @@ fn room(state: &State, agent: &Agent, channel: &ChannelId) -> Result<u32, Refusa
 }
 
 impl State {
-    /// Whether a transfer or an assignment was answered before, also when it was asked for something else by then.
+    /// Returns true if the request ID of this transfer or assignment was already processed, even
+    /// with a different payload.
     pub fn was_asked(&self, command: &Command) -> bool {
         let (id, by, request_id, hash) = match command {
             Command::Transfer(act) => {
@@ -458,10 +469,11 @@ impl State {
         found.is_ok_and(|found| !matches!(copy_of(found, &by, request_id, hash), Ok(None)))
     }
 
-    /// Units that an agent of this cell has free for a conversation of a queue on a channel.
+    /// Returns the capacity units that a local agent would use for a conversation of `queue` on
+    /// `channel`.
     ///
     /// # Errors
-    /// Why the agent cannot take it.
+    /// Returns the reason why the agent cannot take the conversation.
     pub fn free_for(
         &self,
         name: &AgentId,
@@ -473,10 +485,11 @@ impl State {
         room(self, agent, channel)
     }
 
-    /// Whether another cell may pass a conversation on to an agent of this one.
+    /// Checks whether another cell may transfer a conversation to an agent of this cell.
     ///
     /// # Errors
-    /// When the agent cannot have it, and waiting was not asked for or would not help.
+    /// Returns a refusal if the agent cannot take the conversation, and waiting was not requested
+    /// or would not help.
     pub fn check_may_pass_to(
         &self,
         to: &AgentTarget,

@@ -1,6 +1,9 @@
-//! Steps of widening for everybody who waits in a queue, or for those among them who may be served at some sites alone.
-//! Promise: nobody who was let in is kept out again; at most so many conversations at a time, which the leader repeats.
-//! Not here: when steps are to hold (`router`).
+//! Applies overflow steps to all conversations waiting in a queue, or only to those with a given
+//! residency restriction.
+//!
+//! Invariant: an agent who became eligible for a conversation stays eligible. One entry updates at
+//! most `RECLASS_MAX` conversations, and the leader repeats the command for the rest. The `router`
+//! crate decides when to overflow.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +30,8 @@ pub(super) fn widen(draft: &mut Draft<'_>, act: &WidenQueue) -> Done {
     let steps = act
         .steps
         .min(u8::try_from(rules.widen.len()).unwrap_or(u8::MAX));
-    // Who comes later with the same bound is let in when the leader sees that somebody waits so.
+    // Residency-restricted overflow is not stored on the queue. The leader repeats it when it sees
+    // later conversations with the same restriction.
     if act.within.is_anywhere() && record.widened != steps {
         draft.push(Event::QueueWidened {
             queue: act.queue.clone(),
@@ -45,7 +49,9 @@ pub(super) fn widen(draft: &mut Draft<'_>, act: &WidenQueue) -> Done {
 }
 
 impl State {
-    /// What waits in a queue for anybody with fewer steps of widening than these: all of it, or what has this bound.
+    /// Returns the conversations that wait in `queue` for any agent and have fewer than `steps`
+    /// overflow steps. If `within` restricts sites, only conversations with that restriction are
+    /// returned.
     fn kept_back(
         &self,
         queue: &QueueId,
@@ -55,7 +61,8 @@ impl State {
         let index = self.derived.queues.get(queue);
         let line = index.into_iter().flat_map(|index| &index.line);
         let waiting = line.filter_map(|key| Some(&**self.conversations.get(&key.index)?));
-        // What a plan before has classed counts that plan's steps: it is widened once it is classed anew.
+        // A conversation classified under an earlier configuration counts that configuration's
+        // steps. It overflows after it has been reclassified.
         let in_force = self.meta.plan;
         waiting.filter(move |found| {
             let is_behind = found.classed_by == in_force && found.widened < steps;
@@ -64,8 +71,11 @@ impl State {
         })
     }
 
-    /// Where alone those may be served who wait in a queue for anybody, each with the fewest steps of its widening that hold for
-    /// one of them. Nobody while lines follow a new plan.
+    /// Returns the residency restrictions of the conversations that wait in `queue` for any agent,
+    /// each with the lowest overflow step among those conversations.
+    ///
+    /// The result is empty while deferred work is pending, such as moving queues to a new routing
+    /// configuration.
     pub fn bounds_in_line(&self, queue: &QueueId) -> BTreeMap<&Residency, u8> {
         let mut found = BTreeMap::new();
         let classes = self.derived.classes.iter();
@@ -73,7 +83,7 @@ impl State {
         for (_, class) in classes.filter(|_| !self.meta.more_due) {
             let lines = class.kinds.iter().filter(|((of, _), _)| of == queue);
             for ((_, steps), line) in lines {
-                // What stands there for another cell is widened by that one.
+                // Skip queued remote agent requests. Their own cell applies overflow to them.
                 let mut line = line.iter();
                 if line.any(|key| self.conversations.get(&key.index).is_some()) {
                     let fewest = found.entry(&class.key.residency).or_insert(*steps);
@@ -84,7 +94,8 @@ impl State {
         found
     }
 
-    /// Whether somebody waits in a queue for whom the steps that hold for all do not hold yet.
+    /// Returns true if a conversation waiting in `queue` has not yet reached the queue's current
+    /// overflow step.
     pub fn is_behind_widening(&self, queue: &QueueId) -> bool {
         let steps = self.queues.get(queue).map_or(0, |record| record.widened);
         let mut kept_back = self.kept_back(queue, steps, Residency::ANYWHERE);

@@ -1,7 +1,9 @@
-//! What events do to claims and slots, and how both follow the conversations.
-//! Promise: units of another cell's agent are taken for a conversation exactly while its claim is held; a claim whose
-//! conversation no longer wants or has the agent is settled, whatever made it so.
-//! Not here: judging what came from the other cell (`decide::across`).
+//! Applies events to remote agent requests and reservations, and keeps both consistent with their
+//! conversations.
+//!
+//! Invariants: a conversation uses a remote agent's capacity exactly while its request is in the
+//! `Held` stage. When a conversation no longer needs or has that agent, for any reason, the
+//! reservation is released. Messages from other cells are validated in `decide::cross_cell`.
 
 use mutants::{Mutant, planted};
 
@@ -91,7 +93,8 @@ impl State {
         }
     }
 
-    /// A claim is to be settled; a later word on how it ended counts.
+    /// Marks a remote agent request for release. If this is called again, the later `end` replaces
+    /// the earlier one.
     fn end_claim(&mut self, offer: OfferId, end: SlotEnd) {
         let Some(claim) = self.across.claim(offer) else {
             return;
@@ -114,7 +117,8 @@ impl State {
         }
     }
 
-    /// The claims of a cell, all below a number being settled.
+    /// Returns the reservations held for `cell`, after recording that all of its requests below
+    /// `settled_below` are released.
     fn slots_for(&mut self, cell: CellId, settled_below: u64) -> &mut SlotsFor {
         let of_cell = self.across_mut().slots.entry(cell).or_default();
         of_cell.settled_below = of_cell.settled_below.max(settled_below);
@@ -140,7 +144,7 @@ impl State {
         self.derived.in_line.insert(place.key.index, offer);
     }
 
-    /// Takes a claim of another cell out of the line in which it waits, if it does.
+    /// Removes another cell's request from the queue in which it waits, if any.
     fn leave_line(&mut self, offer: OfferId) {
         let of_cell = self.across.slots.get(&offer.cell);
         let Some(place) = of_cell.and_then(|of_cell| of_cell.in_line.get(&offer.n)) else {
@@ -159,7 +163,8 @@ impl State {
         }
     }
 
-    /// Takes all claims of other cells out of the lines, because the rules are others now: they are asked for again.
+    /// Removes all requests of other cells from the queues because the routing rules changed. Those
+    /// cells send them again.
     pub(super) fn clear_lines(&mut self) {
         let all: Vec<OfferId> = self.derived.in_line.values().copied().collect();
         all.into_iter().for_each(|offer| self.leave_line(offer));
@@ -181,7 +186,7 @@ impl State {
         self.reindex_agent(&slot.agent);
     }
 
-    /// Notes in the agent's index that a slot is taken.
+    /// Adds a reservation to the agent's index and load.
     fn take_slot(&mut self, offer: OfferId, slot: &Slot) {
         let index = self.derived.agents.entry(slot.agent.clone()).or_default();
         index.slots.insert(offer);
@@ -208,14 +213,16 @@ impl State {
         self.reindex_agent(&slot.agent);
     }
 
-    /// Gives up a claim without an answer: it was for an agent of another queue.
+    /// Abandons a conversation's unanswered remote agent request, which was made for its previous
+    /// queue.
     pub(super) fn drop_question(&mut self, index: LogIndex) {
         if let Some(offer) = self.derived.asked.get(&index).copied() {
             self.end_claim(offer, SlotEnd::Released);
         }
     }
 
-    /// Ends what a conversation that has changed no longer wants of another cell, or no longer has.
+    /// Releases the pending request or the reservation of a conversation that has changed and no
+    /// longer needs it.
     pub(super) fn follow_claims(&mut self, index: LogIndex) {
         let Some(found) = self.conversations.get(&index).cloned() else {
             return;
@@ -234,7 +241,7 @@ impl State {
         let Some(guest) = self.guest(index) else {
             return;
         };
-        // It goes on in another conversation, to which the guest is moved by an event of the same step.
+        // Another event in the same step moves the remote agent to the continuation.
         if matches!(&found.phase, Phase::Closed(closed) if closed.how == Ending::Continued) {
             return;
         }
@@ -250,7 +257,7 @@ impl State {
         }
     }
 
-    /// The next episode has the guest of the one before.
+    /// Moves the remote agent of a conversation to its continuation.
     pub(super) fn move_guest(&mut self, from: ConversationId, to: ConversationId) {
         let Some(guest) = self.across_mut().guests.remove(&from.index) else {
             return;
@@ -265,7 +272,7 @@ impl State {
         self.follow_claims(to.index);
     }
 
-    /// Notes in the indexes what the claims and slots of a loaded state are.
+    /// Rebuilds the indexes of remote agent requests and reservations after loading a snapshot.
     pub(crate) fn rebuild_across(&mut self) {
         let across = self.across.clone();
         for (offer, claim) in across.all_claims(self.meta.cell) {

@@ -1,6 +1,8 @@
-//! What events do to a conversation's record and to the indexes that follow from it.
-//! Promise: every change of a place, a phase or units goes through `State::change`.
-//! Not here: counters (`floor`), agents (`people`).
+//! Applies events to conversation records and the indexes derived from them.
+//!
+//! Invariant: every change to a queue position, phase or capacity usage goes through
+//! `State::update_conversation`. Counters are updated in `queue_stats`, and agent records in
+//! `agents`.
 
 use std::sync::Arc;
 
@@ -47,7 +49,8 @@ impl State {
         self.refresh_deadline(index);
     }
 
-    /// Takes over what is known of the customer, and what follows from it for the place.
+    /// Copies the customer details, priority and boost into the stored conversation, and updates
+    /// its queue position.
     pub(super) fn describe(&mut self, known: &Conversation) {
         self.change(known.id.index, |record| {
             record.display_name = known.display_name.clone();
@@ -62,7 +65,8 @@ impl State {
         });
     }
 
-    /// Changes a record and moves it in every index that its phase, queue or place decides.
+    /// Modifies a conversation and updates every index that depends on its phase, queue or queue
+    /// position.
     pub(crate) fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut Conversation)) {
         let Some(found) = self.conversations.get(&index) else {
             return;
@@ -190,7 +194,8 @@ impl State {
                 record.unsorted = false;
             }
         });
-        // In its old line again it may stand where it stood, but nobody is passed over any more.
+        // If it re-entered the same queue, its position may be unchanged. Its agent exclusions were
+        // cleared, so matching must run again.
         self.reopen_line(conversation.index);
     }
 
@@ -241,7 +246,7 @@ impl State {
         self.put_back(&crate::cell::event::Subject::Conversation(id.index));
     }
 
-    /// The line of this conversation may have become matchable.
+    /// Marks the queue in which this conversation waits for another matching pass.
     fn reopen_line(&mut self, index: LogIndex) {
         let Some(record) = self.conversations.get(&index).cloned() else {
             return;
@@ -278,7 +283,7 @@ impl State {
         self.put_back(&crate::cell::event::Subject::Conversation(id.index));
     }
 
-    /// Counts the work of whoever has it, in the conversation and in the agent's record.
+    /// Adds handle time to a conversation and to its owner's record.
     pub(super) fn add_work(&mut self, id: ConversationId, ms: u64) {
         let Some(record) = self.conversations.get_mut(&id.index) else {
             return;
@@ -303,8 +308,9 @@ impl State {
         }
     }
 
-    /// Sets a conversation aside: the offer is rescinded, the epoch raised, units freed, line and
-    /// deadlines left; transcript, age and place stay.
+    /// Quarantines a conversation: rescinds its offers, raises the owner epoch, frees its capacity
+    /// units, and removes it from queues and deadlines. It keeps its transcript, age and queue
+    /// position.
     pub(super) fn quarantine(&mut self, id: ConversationId, index: LogIndex) {
         let now = self.meta.now;
         let Some(found) = self.conversations.get(&id.index) else {
@@ -370,7 +376,7 @@ impl State {
 }
 
 impl LineKey {
-    /// The conversation that has this place.
+    /// Returns the ID of the conversation at this queue position.
     pub fn conversation(&self, state: &State) -> ConversationId {
         ConversationId {
             cell: state.meta.cell,

@@ -1,6 +1,8 @@
-//! What events do to queues' counters, to the window of lapsed offers and to ended offers.
-//! Promise: counters only fold events; bounded memory.
-//! Not here: what is derived from the conversations (`derived`).
+//! Applies events to queue counters, the sliding window of expired offers, and the record of ended
+//! offers.
+//!
+//! Counters only accumulate events, and memory use is bounded. Values derived from conversations
+//! are in `indexes`.
 
 use std::sync::Arc;
 
@@ -150,7 +152,8 @@ impl State {
     }
 }
 
-/// Sums of times stop at the largest there is: one entry with a time at the end of its range is enough for it.
+/// Adds to a total duration, saturating at the maximum. A single entry with an extreme timestamp
+/// could otherwise overflow it.
 fn add(sum_ms: &mut u64, ms: u64) {
     *sum_ms = sum_ms.saturating_add(ms);
 }

@@ -1,6 +1,7 @@
-//! `evolve`: one event applied to the state.
-//! Promise: total; no refusal, no panic, nothing read but state and event.
-//! Not here: whether the event should have happened (`decide`).
+//! The `evolve` step of the ACD: applies one event to the state.
+//!
+//! It is a total function: it never refuses or panics, and reads only the state and the event.
+//! `decide` determines which events happen.
 
 mod across;
 mod conversation;
@@ -17,7 +18,8 @@ use super::requests::{forget, remember};
 use super::state::{CustomerAt, State};
 use crate::ids::ConversationId;
 
-/// Applies one event. Each is named, so that a new one is missed by the compiler.
+/// Applies one event. The match lists every variant so that adding a new one causes a compile error
+/// here.
 pub(crate) fn evolve(state: &mut State, event: &Event) {
     match event {
         Event::Opened { .. }
@@ -71,7 +73,7 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
     }
 }
 
-/// Applies one event that concerns a conversation, an offer, an agent or what is remembered of them.
+/// Applies an event that affects a conversation, an offer, an agent or an idempotency table.
 fn evolve_conversation(state: &mut State, event: &Event) {
     match event {
         Event::Opened { conversation } => state.add_conversation(conversation),
@@ -136,7 +138,8 @@ fn evolve_conversation(state: &mut State, event: &Event) {
     }
 }
 
-/// Applies one event that concerns the cell itself, its plan, a queue or a receipt alone.
+/// Applies an event that affects only the cell itself, its routing configuration, a queue or a
+/// routing decision.
 fn evolve_cell(state: &mut State, event: &Event) {
     match event {
         Event::VersionRaised { version } => {
@@ -219,7 +222,8 @@ impl State {
         }
     }
 
-    /// Drops the rows of an ended conversation, and of its customer, that are ten minutes old.
+    /// Drops idempotency records older than ten minutes from an ended conversation and its
+    /// customer.
     pub(crate) fn forget_requests(&mut self, id: ConversationId) {
         let now = self.meta.now;
         let Some(found) = self.conversations.get_mut(&id.index) else {

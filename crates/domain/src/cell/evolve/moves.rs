@@ -1,6 +1,7 @@
-//! What events do to the cell's buckets and to customers who come from another cell.
-//! Promise: the entry of a customer who comes is kept until the customer has begun here.
-//! Not here: agents who leave (`people`), who is to come or to leave (`homes`).
+//! Applies migration events to the cell's buckets and to customers who arrive from another cell.
+//!
+//! Invariant: the record of a migrated customer is kept until they start a conversation in this
+//! cell. Departing agents are updated in `agents`, and `bucket_ownership` determines what migrates.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::ids::SiteId;
 
 impl State {
     pub(super) fn give_region(&mut self, region: &SiteId) {
-        // A cell that was told nothing held everybody.
+        // A cell without a bucket assignment serves all customers.
         let held = self.meta.buckets.get_or_insert_with(|| {
             Box::new(HeldBuckets {
                 others: true,

@@ -1,6 +1,7 @@
-//! What events do to an agent's record, and what a leader's start does.
-//! Promise: an agent's standing in every class follows the record in the same step.
-//! Not here: conversations.
+//! Applies changes to agent records, and the effects of a new leader.
+//!
+//! Invariant: an agent's availability in every routing class is updated in the same step as their
+//! record.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::plan::AgentPlan;
 impl State {
     pub(super) fn set_agent(&mut self, agent: &Arc<Agent>) {
         let name = &agent.name;
-        // Records are made and retired by plans alone.
+        // Only a new routing configuration creates or retires agent records.
         let Some(before) = self.agents.get(name) else {
             return;
         };
@@ -30,7 +31,7 @@ impl State {
         record.worked_ms = before.worked_ms;
         record.busy.clone_from(&before.busy);
         let lease_changed = before.lease != record.lease;
-        // A group lasts no longer than the plan from which it differs.
+        // An assignment override expires with the routing configuration that it overrides.
         let in_force = self.meta.plan;
         record.moved = record.moved.take().filter(|moved| moved.plan == in_force);
         let moves = record.moved != before.moved;
@@ -44,7 +45,8 @@ impl State {
         Arc::make_mut(&mut self.agents).insert(name.clone(), Arc::new(record));
         self.reindex_agent(name);
         if moves {
-            // In the same place among the free ones an agent may cost less now, for work that was left for that.
+            // The agent's rank may be unchanged, but their routing cost may now be low enough for
+            // conversations that were skipped before.
             self.derived.classes.reopen_all();
         }
         self.refresh_agent_deadline(name);
@@ -57,7 +59,8 @@ impl State {
                 .unwrap_or_default();
             let back = agent.lease == LeaseState::Alive;
             for index in owned {
-                // Lost another time, the policy of the queue holds another time.
+                // Reset the flag so that the queue's policy applies again if the agent is lost
+                // again.
                 if back
                     && let Some(found) = self.conversations.get_mut(&index)
                     && let Phase::Active(active) = &mut found.phase
@@ -69,14 +72,18 @@ impl State {
         }
     }
 
-    /// An agent's profile by the plan in force, in a supervisor's group.
+    /// Returns an agent's profile in the active routing configuration, with a supervisor's
+    /// assignment override applied.
     fn profile_in(&self, name: &AgentId, moved: Option<&Moved>) -> Option<AgentPlan> {
         let profile = self.plan()?.agents.get(name)?;
         Some(moved.map_or_else(|| profile.clone(), |moved| moved.group.of(profile)))
     }
 
-    /// An agent of this cell is asked by this entry, for a queue's work on a channel whose units are not taken yet. The
-    /// agent's rank follows when they are.
+    /// Records that the current entry offers work to a local agent, and updates their login
+    /// ramp-up.
+    ///
+    /// Call this before reserving the capacity units. The agent's rank is updated when they are
+    /// reserved.
     pub(super) fn note_asked(
         &mut self,
         name: &AgentId,
@@ -99,7 +106,8 @@ impl State {
         }
     }
 
-    /// Whether an agent with so many units more has the load of those who serve a queue, or more.
+    /// Returns true if the agent, with `units` more in use, is at least as loaded as the average of
+    /// the other agents who serve the queue.
     fn has_caught_up(&self, name: &AgentId, queue: &QueueId, units: u32) -> bool {
         let rules = self.queue_plan(self.meta.plan, queue);
         let requires = rules.map_or(&[][..], |rules| &rules.requires);
@@ -145,7 +153,7 @@ impl State {
             leader.extensions.clear();
             return;
         }
-        // The time that cell time was moved by was time without a leader as well.
+        // The amount by which cell time jumped forward also counts as time without a leader.
         leader.extensions.push(Extension {
             at: now,
             ms: without_leader_ms.saturating_add(moved_ms),

@@ -1,6 +1,8 @@
-//! What a new floor plan does: records made, renewed and retired, old plans kept or read as others.
-//! Promise: total; nothing with live work is deleted.
-//! Not here: moving lines and what names an old plan, which takes more entries (`apply`).
+//! Applies a new routing configuration: creates, updates and retires queue and agent records, and
+//! keeps or aliases older versions.
+//!
+//! This never fails, and it never deletes a record that has live work. Moving waiting conversations
+//! and other references off an old version takes several entries and is driven by `apply`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -44,7 +46,8 @@ impl State {
         self.derived.classes.reopen_all();
     }
 
-    /// Where customers may be served of accounts that a plan lacks, as long as something of theirs is open.
+    /// Returns the residency restrictions of channel accounts that the new configuration omits but
+    /// that still have open conversations.
     fn bounds_kept(&self, plan: &FloorPlan) -> BTreeMap<AccountId, Residency> {
         let accounts = self.plan().into_iter().flat_map(|plan| &plan.accounts);
         let named = accounts.map(|(account, found)| (account, &found.residency));
@@ -65,14 +68,16 @@ impl State {
         lost
     }
 
-    /// Queues that were retired and are back: work of plans that lack them is judged by new rules.
+    /// Returns the retired queues that the new configuration restores. Their conversations switch
+    /// to the new rules if they are pinned to a version without the queue.
     fn revived_by(&self, plan: &FloorPlan) -> BTreeSet<QueueId> {
         let retired = self.queues.values().filter(|record| record.retired);
         let back = retired.filter(|record| plan.queues.contains_key(&record.name));
         back.map(|record| record.name.clone()).collect()
     }
 
-    /// Takes what waits in these queues out of every index, while the old rules can still be read.
+    /// Removes the conversations waiting in these queues from all indexes. This must run while the
+    /// old rules are still readable.
     fn leave_lines(&mut self, queues: &BTreeSet<QueueId>) -> Vec<LogIndex> {
         let lines = queues
             .iter()
@@ -89,8 +94,8 @@ impl State {
         waiting
     }
 
-    /// Puts it back by the new rules; timers of everything that lives in these queues are compared
-    /// with the index anew.
+    /// Reindexes the waiting conversations under the new rules, and recomputes the deadlines of all
+    /// live conversations in these queues.
     fn enter_lines(&mut self, queues: &BTreeSet<QueueId>, waiting: &[LogIndex]) {
         if queues.is_empty() {
             return;
@@ -119,7 +124,8 @@ impl State {
                 Some(record) => {
                     let record = Arc::make_mut(record);
                     record.retired = false;
-                    // Steps are those of one plan: whoever leads says which of the new one hold.
+                    // Overflow steps are specific to one configuration. The leader decides which
+                    // steps of the new one apply.
                     record.widened = 0;
                     record.plan = Arc::new(content.clone());
                 }
@@ -180,7 +186,7 @@ impl State {
         }
     }
 
-    /// Drops plans that nothing names.
+    /// Drops routing configuration versions that are no longer referenced.
     pub(crate) fn drop_plans(&mut self) {
         let derived = &self.derived;
         let is_named = |version: &PlanVersion| {

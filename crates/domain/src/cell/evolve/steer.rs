@@ -1,6 +1,9 @@
-//! What supervisors' acts do: receipts without an offer, queues that pause and go on.
-//! Promise: waiting work of a queue moves in the order of its places, at most so many at a time.
-//! Not here: who may act (`decide::staff`).
+//! Applies supervisor actions: records routing decisions that involve no offer, and pauses or
+//! resumes queues.
+//!
+//! The waiting conversations of a paused queue are suspended, which removes them from matching.
+//! They are suspended and restored in queue order, in batches of bounded size. The actions are
+//! validated in `decide::supervisor`.
 
 use std::sync::Arc;
 
@@ -11,7 +14,8 @@ use crate::cell::state::State;
 use crate::ids::{ConversationId, LogIndex, QueueId};
 
 impl State {
-    /// Keeps a receipt; the oldest one goes.
+    /// Stores a routing decision, dropping the oldest one if the conversation has reached the
+    /// limit.
     pub(super) fn add_receipt(&mut self, id: ConversationId, receipt: &Arc<Receipt>) {
         if let Some(record) = self.conversations.get_mut(&id.index) {
             if record.receipts.len() >= RECEIPTS_MAX {
@@ -22,7 +26,8 @@ impl State {
         }
     }
 
-    /// Notes who paused a queue or let it go on. Its waiting work is moved after this, in parts.
+    /// Records who paused or resumed a queue. Its waiting conversations are suspended or restored
+    /// afterward, in batches.
     pub(super) fn steer(&mut self, queue: &QueueId, steered: &Steered) {
         let Some(record) = self.queue_mut(queue) else {
             return;
@@ -37,7 +42,8 @@ impl State {
         }
     }
 
-    /// Lets the work from a place on stand aside, and the work before it stand in its lines.
+    /// Suspends matching for the conversations at or after position `from`, and restores it for
+    /// those before. `None` restores all of them.
     pub(super) fn stand_aside(&mut self, queue: &QueueId, from: Option<LineKey>) {
         let record = self.queues.get(queue);
         let moved = self.between(queue, record.and_then(|record| record.aside_from), from);
@@ -57,7 +63,8 @@ impl State {
         Some(Spot::of(self, found))
     }
 
-    /// What waits in a queue between two places; `None` is behind all of them.
+    /// Returns the conversations waiting in a queue between two positions. `None` means the end of
+    /// the queue.
     fn between(
         &self,
         queue: &QueueId,
@@ -90,9 +97,11 @@ impl State {
         }
     }
 
-    /// The next part of a queue's line that is to be moved, by the place up to which it is moved: the
-    /// youngest work stands aside first and the oldest comes back first, so that those who wait are
-    /// asked for in their order at every index.
+    /// Returns the next queue with conversations to suspend or restore, and the new boundary after
+    /// moving at most `limit` of them.
+    ///
+    /// The newest conversations are suspended first and the oldest are restored first, so offers
+    /// follow queue order at every log index.
     pub(crate) fn next_aside(&self, limit: usize) -> Option<(QueueId, Option<LineKey>)> {
         let queue = self.derived.to_stand_aside.first()?;
         let (record, index) = (self.queues.get(queue), self.derived.queues.get(queue));

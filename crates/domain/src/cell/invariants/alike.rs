@@ -1,6 +1,7 @@
-//! Work that waits and is alike: what an agent may have of it is asked once for all of a kind.
-//! Promise: the answer is that for each of them alone; who is passed over for one of them is not part of it.
-//! Not here: the question (whoever asks).
+//! Caches an agent's eligibility across equivalent waiting conversations.
+//!
+//! The cached result equals the result for each conversation individually. It does not cover
+//! per-conversation agent exclusions. The caller supplies the eligibility check.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use super::plain;
 use crate::cell::conversation::Conversation;
 use crate::ids::{AccountId, ChannelId, PlanVersion, QueueId};
 
-/// All that the rules for an agent read of a conversation that waits for anybody.
+/// The fields that determine an agent's eligibility for a conversation that waits for any agent.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Kind<'s> {
     widened: u8,
@@ -19,7 +20,8 @@ struct Kind<'s> {
 }
 
 impl<'s> Kind<'s> {
-    /// `None` for one that is of no kind: kept for an agent, or with requirements of its own.
+    /// Returns `None` if the conversation cannot be cached because it waits for a specific agent or
+    /// has its own requirements.
     fn of(found: &'s Conversation) -> Option<Self> {
         let is_like_others = found.let_in.is_none() && plain::kept_for(found).is_none();
         is_like_others.then_some(Self {
@@ -32,14 +34,14 @@ impl<'s> Kind<'s> {
     }
 }
 
-/// What was answered for one agent so far.
+/// Cached eligibility results for one agent.
 #[derive(Default)]
 pub(super) struct Alike<'s> {
     known: BTreeMap<Kind<'s>, bool>,
 }
 
 impl<'s> Alike<'s> {
-    /// The answer for a conversation, asked for if it is the first of its kind.
+    /// Returns the cached result for this kind of conversation, calling `compute` on a cache miss.
     pub(super) fn ask(&mut self, found: &'s Conversation, ask: impl FnOnce() -> bool) -> bool {
         match Kind::of(found) {
             Some(kind) => *self.known.entry(kind).or_insert_with(ask),

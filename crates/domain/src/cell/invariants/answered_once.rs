@@ -1,4 +1,5 @@
-//! A request id is answered once: no message is stored twice, no answer is remembered twice, and tables are bounded.
+//! Invariant: requests are idempotent. No message is stored twice, no result is recorded twice, and
+//! idempotency tables are bounded.
 
 use super::Rule;
 use super::frame::{About, At, Found, Invariant, Whole, broken};
@@ -36,12 +37,13 @@ impl Invariant for AnsweredOnce {
     }
 }
 
-/// No two messages of one writer have the same id.
+/// Checks that no two messages by the same author have the same ID.
 fn check_messages(conversation: &Conversation) -> Found {
     let mut tags: Vec<u32> = conversation.items.tags().to_vec();
     tags.retain(|tag| *tag != 0);
     tags.sort_unstable();
-    // Equal ids have equal tags, as the rule of transcripts holds: most transcripts need not be unpacked.
+    // Equal IDs have equal tags, which `TranscriptsGapless` verifies. If all tags differ, the
+    // transcript does not need to be unpacked.
     if tags.windows(2).all(|pair| pair[0] != pair[1]) {
         return Ok(());
     }
@@ -58,7 +60,7 @@ fn check_messages(conversation: &Conversation) -> Found {
     broken(Rule::AnsweredOnce, conversation.id, what)
 }
 
-/// Who wrote a message, as far as its id goes.
+/// Returns a sortable key for a message's author. Message IDs are unique per author.
 fn writer(author: &Author) -> (u8, &str) {
     match author {
         Author::Customer => (0, ""),
@@ -73,14 +75,14 @@ fn check_table(rows: &[Remembered], whose: impl Fn() -> About) -> Found {
     for side in [Side::Customer, Side::Ours, Side::Staff] {
         let of_side = rows.iter().filter(|row| row.principal.side() == side);
         if of_side.count() > REQUESTS_MAX {
-            let what = format!("the table of requests of {} is over its bound", whose());
+            let what = format!("the idempotency table of {} exceeds its size limit", whose());
             return broken(Rule::AnsweredOnce, whose(), what);
         }
     }
     Ok(())
 }
 
-/// An answer that is remembered stands in its table once.
+/// Checks that a recorded result appears only once in its idempotency table.
 fn remembered_once(state: &State, object: &Object, row: &Remembered) -> Found {
     let (rows, about) = match object {
         Object::Conversation(id) => {
@@ -107,7 +109,7 @@ fn remembered_once(state: &State, object: &Object, row: &Remembered) -> Found {
     if times <= 1 {
         return Ok(());
     }
-    let what = format!("request {} is remembered {times} times", row.id);
+    let what = format!("request {} is recorded {times} times in its idempotency table", row.id);
     broken(Rule::AnsweredOnce, about, what)
 }
 
@@ -119,7 +121,7 @@ mod tests {
     use crate::ids::ConversationId;
 
     fn remembered(made: &mut Made, id: ConversationId) -> Remembered {
-        let row = made.after(id).requests.first().expect("the accept").clone();
+        let row = made.after(id).requests.first().expect("the accept request should be recorded").clone();
         made.events = vec![Event::Remembered {
             object: Object::Conversation(id),
             row: Box::new(row.clone()),
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_remembered_twice_is_seen() {
+    fn detects_result_recorded_twice() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         let row = remembered(&mut made, ann);
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_stored_twice_is_seen() {
+    fn detects_message_stored_twice() {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
         assert_eq!(whole(&AnsweredOnce, &state), Ok(()));
@@ -150,11 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn a_table_over_its_bound_is_seen() {
+    fn detects_oversized_idempotency_table() {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
         let found = record(&mut state, ann);
-        let row = found.requests.first().expect("the accept").clone();
+        let row = found.requests.first().expect("the accept request should be recorded").clone();
         let more = (0..REQUESTS_MAX).map(|n| Remembered {
             id: rid(&format!("more{n}")),
             ..row.clone()

@@ -1,8 +1,9 @@
-//! No entry that takes units leaves an agent with more in use than there are; units are what the channel costs when
-//! they are taken, and stay until the agent is done.
+//! Invariant: no entry that reserves capacity units takes an agent over their capacity. The units
+//! equal the channel's cost at the time of reservation and stay the same until the agent is done.
 //!
-//! Capacity and cost are those of the agent's own cell, which is judged when it takes a slot. The conversation's cell may have
-//! an earlier or a later floor plan when it hears of that.
+//! Capacity and cost come from the agent's own cell, which is checked when it creates a
+//! reservation. The conversation's cell may be on an older or newer routing configuration when it
+//! receives the response.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use crate::ids::{AgentId, ConversationId};
 
 #[derive(Default)]
 pub(super) struct CapacityHolds {
-    /// Units of agents before they took more in the present entry.
+    /// The units that each agent had in use before the current entry reserved more.
     had: BTreeMap<AgentId, u64>,
 }
 
@@ -71,7 +72,7 @@ impl Invariant for CapacityHolds {
 }
 
 impl CapacityHolds {
-    /// Remembers what an agent had before this entry.
+    /// Records the units that an agent had in use before this entry.
     fn note(&mut self, known: &Known, agent: &AgentId) {
         if !self.had.contains_key(agent) {
             let had = plain::units(&known.held(agent));
@@ -86,7 +87,7 @@ fn check_capacity(state: &State, name: &AgentId, (had, used): (u64, u64)) -> Fou
     if used <= had || used <= u64::from(capacity) {
         return Ok(());
     }
-    let what = format!("{name} has {used} units in use of {capacity}");
+    let what = format!("agent {name} has {used} units in use but a capacity of {capacity}");
     broken(Rule::CapacityHolds, name, what)
 }
 
@@ -104,7 +105,7 @@ fn check_units(state: &State, id: ConversationId, before: &[Taken], phase: &Phas
         if units == due {
             return Ok(());
         }
-        let what = format!("{id} takes {units} units of {agent} and not {due}");
+        let what = format!("conversation {id} uses {units} units of agent {agent}, expected {due}");
         let about = About::Both(id, agent.clone());
         broken(Rule::CapacityHolds, about, what)
     })
@@ -118,7 +119,7 @@ mod tests {
     use crate::cell::tests::support::agent;
     use crate::ids::OwnerEpoch;
 
-    /// Ana takes the conversation of ann in this entry, with so many units in all.
+    /// Builds an entry in which agent Ana, who has the given capacity, takes Ann's conversation.
     fn taken_of(capacity: u32) -> Made {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
@@ -135,13 +136,14 @@ mod tests {
             owner_epoch,
         }];
         made.after.meta.more_due = true;
-        // That ana owns it in an epoch in which nobody did is seen first: the epoch moves too.
+        // Raise the epoch too. Otherwise the change of owner within one epoch would be reported
+        // first.
         made.after(ann).owner_epoch = OwnerEpoch(owner_epoch.0 + 1);
         made
     }
 
     #[test]
-    fn an_entry_that_takes_more_than_there_is_is_seen() {
+    fn detects_entry_that_exceeds_capacity() {
         let enough = taken_of(25);
         assert_eq!(enough.judged_by(CapacityHolds::default()), Ok(()));
         let made = taken_of(10);
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capacity_that_shrinks_below_what_is_in_use_holds() {
+    fn allows_capacity_reduced_below_current_usage() {
         let mut made = taken_of(10);
         made.before = made.after.clone();
         made.events.clear();
@@ -161,11 +163,11 @@ mod tests {
     }
 
     #[test]
-    fn units_that_are_not_what_the_channel_costs_or_shrink_with_the_same_agent_are_seen() {
+    fn detects_units_that_differ_from_channel_cost_or_change() {
         let (floor, ann, _) = busy();
         let found = floor.state().conversation(ann).unwrap();
         let Phase::Active(active) = &found.phase else {
-            panic!("ana has it")
+            panic!("ana should own the conversation")
         };
         let changed = |agent: AgentId, units| Event::PhaseChanged {
             conversation: ann,
@@ -178,9 +180,9 @@ mod tests {
         };
         let mut made = Made::of(&floor);
         made.events = vec![changed(active.agent.clone(), 0)];
-        assert_eq!(made.breaks(), Rule::CapacityHolds, "ana held more");
+        assert_eq!(made.breaks(), Rule::CapacityHolds, "ana had more units reserved");
         let mut made = Made::of(&floor);
         made.events = vec![changed(agent("ben"), 1)];
-        assert_eq!(made.breaks(), Rule::CapacityHolds, "web costs 25");
+        assert_eq!(made.breaks(), Rule::CapacityHolds, "the web channel costs 25 units");
     }
 }

@@ -1,7 +1,8 @@
-//! Every claim of one cell on another has one conversation, and every slot one claim: units of another cell's agent are
-//! taken for a conversation exactly while its claim is held, and what is settled is not taken.
+//! Invariant: every remote agent request belongs to one conversation, and every reservation to one
+//! request. A conversation uses a remote agent's capacity exactly while its request is held, and a
+//! released reservation uses none.
 //!
-//! That every claim settles in the end is shown where two cells are seen at once.
+//! That every request is eventually released is checked by tests that observe two cells together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ fn check_claims(state: &State) -> Found {
             || counted
                 .is_none_or(|of_cell| of_cell.last < offer.n || of_cell.live.len() > CLAIMS_MAX)
         {
-            return fails(About::Cell, format!("claim {offer} was never counted"));
+            return fails(About::Cell, format!("remote agent request {offer} targets its own cell, or exceeds the request counter or limit"));
         }
         let guest = state.across.guests.get(&index);
         let held = guest
@@ -44,14 +45,14 @@ fn check_claims(state: &State) -> Found {
         if held != holds {
             return fails(
                 About::Cell,
-                format!("claim {offer} and the agent it found do not agree"),
+                format!("remote agent request {offer} is inconsistent with its conversation's remote agent"),
             );
         }
         let live = !matches!(claim.stage, Stage::Settling(_));
         if live && !wanted.insert(index) {
             return fails(
                 About::Cell,
-                format!("claim {offer} is the second for entry {}", index.0),
+                format!("remote agent request {offer} is a second open request for the conversation at index {}", index.0),
             );
         }
     }
@@ -78,7 +79,7 @@ fn check_guests(state: &State) -> Found {
         };
         if !agrees {
             let what = format!(
-                "{} and the agent of another cell beside it do not agree",
+                "conversation {} is inconsistent with its remote agent record",
                 found.id
             );
             return fails(found.id, what);
@@ -89,7 +90,7 @@ fn check_guests(state: &State) -> Found {
         None => Ok(()),
         Some(index) => fails(
             About::Cell,
-            format!("entry {} has a guest and is gone", index.0),
+            format!("the conversation at index {} has a remote agent but no longer exists", index.0),
         ),
     }
 }
@@ -98,14 +99,14 @@ fn check_slots(state: &State) -> Found {
     for (offer, slot) in state.across.all_slots(state.meta.cell) {
         let of_cell = state.across.slots.get(&offer.cell);
         if offer.cell == state.meta.cell || of_cell.is_none_or(|all| all.is_settled(offer.n)) {
-            return fails(&slot.agent, format!("slot {offer} is taken and settled"));
+            return fails(&slot.agent, format!("reservation {offer} is both held and released"));
         }
     }
     for (offer, place) in state.across.all_in_line(state.meta.cell) {
         let of_cell = state.across.slots.get(&offer.cell);
         let is_over = |all: &SlotsFor| all.is_settled(offer.n) || all.live.contains_key(&offer.n);
         if place.plan != state.meta.plan || of_cell.is_none_or(is_over) {
-            return fails(About::Cell, format!("claim {offer} waits for what it has"));
+            return fails(About::Cell, format!("remote agent request {offer} is still queued although it is answered or outdated"));
         }
     }
     let mut all = state.across.slots.values();
@@ -118,12 +119,13 @@ fn check_slots(state: &State) -> Found {
         None => Ok(()),
         Some(_) => fails(
             About::Cell,
-            "too much is remembered of another cell's claims",
+            "the state kept for another cell's remote agent requests exceeds its limit",
         ),
     }
 }
 
-/// The most claims of another cell that wait in the same line.
+/// Returns the largest number of another cell's requests that wait for the same queue and target
+/// agent.
 fn in_one_line(of_cell: &SlotsFor) -> usize {
     let mut by_line = BTreeMap::new();
     for place in of_cell.in_line.values() {
@@ -142,7 +144,7 @@ mod tests {
 
     const THEIRS: CellId = CellId(2);
 
-    /// A conversation of ann that an agent of another cell has.
+    /// Builds a state in which a remote agent owns Ann's conversation.
     fn shared() -> State {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_holds_nothing_and_units_without_a_claim_are_seen() {
+    fn detects_mismatch_between_request_and_remote_agent() {
         assert_eq!(seen(|_| {}), None);
         let settling = Stage::Settling(SlotEnd::Released);
         for change in [

@@ -1,5 +1,5 @@
-//! No entry that gives outsourcers work leaves those of a site with more conversations than their contract allows. Whoever had
-//! more when the contract or the agents' pool changed keeps it.
+//! Invariant: no entry that gives work to outsourced agents takes their site over its contract
+//! limit. Agents keep work that exceeds the limit only because the contract or their pool changed.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::plan::Pool;
 
 #[derive(Default)]
 pub(super) struct ContractsHold {
-    /// What outsourcers of a site had before they got more in the present entry.
+    /// The number of conversations that each site's outsourced agents had before the current entry
+    /// gave them more.
     had: BTreeMap<SiteId, usize>,
 }
 
@@ -34,7 +35,7 @@ impl Invariant for ContractsHold {
                 ..
             } => {
                 let found = at.state.conversation(*conversation);
-                // Agents of another cell work by the plan that their own cell has.
+                // Remote agents are subject to their own cell's routing configuration.
                 let is_ours = found.is_some_and(|found| at.state.guest_of(found).is_none());
                 let taken = phase.taken().filter(|_| is_ours);
                 taken.for_each(|(agent, _)| self.note(known, at.state, agent));
@@ -50,7 +51,8 @@ impl Invariant for ContractsHold {
             match allowed(at.state, site) {
                 Some(allowed) if has > *had && has > allowed => {
                     let what = format!(
-                        "outsourcers at {site} have {has} conversations, and their contract allows {allowed}"
+                        "outsourced agents at {site} have {has} conversations, but their \
+                         contract allows {allowed}"
                     );
                     broken(Rule::ContractsHold, About::Cell, what)
                 }
@@ -61,7 +63,7 @@ impl Invariant for ContractsHold {
 }
 
 impl ContractsHold {
-    /// Remembers what those who work by an agent's contract had before this event.
+    /// Records how many conversations counted against this agent's contract before the event.
     fn note(&mut self, known: &Known, state: &State, name: &AgentId) {
         let Some(agent) = state.agents.get(name) else {
             return;
@@ -75,13 +77,14 @@ impl ContractsHold {
     }
 }
 
-/// How many conversations the contract of a site allows at a time.
+/// Returns the number of concurrent conversations that a site's outsourcer contract allows, or
+/// `None` if there is no limit.
 fn allowed(state: &State, site: &SiteId) -> Option<usize> {
     let allowed = state.plan()?.sites.get(site)?.outsourced_max?;
     Some(allowed as usize)
 }
 
-/// How many conversations the outsourcers of a site have, by the records.
+/// Counts the conversations of a site's outsourced agents from the records.
 fn outsourced(known: &Known, state: &State, site: &SiteId) -> usize {
     let agents = state.agents.values().filter(|agent| {
         let profile = &agent.profile;
@@ -99,7 +102,8 @@ mod tests {
     use crate::cell::command::Command;
     use crate::cell::tests::support::*;
 
-    /// Ana has a conversation and ben is asked for the next one; their contract allows so many.
+    /// Builds an entry in which Ana has one conversation and Ben is offered another, under a
+    /// contract limit of `allowed`.
     fn asked_for_one_more(allowed: u32) -> Made {
         let mut floor = Floor::with(|plan| {
             for name in ["ana", "ben"] {
@@ -121,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn work_beyond_a_contract_is_seen_and_work_within_it_holds() {
+    fn detects_work_over_contract_limit() {
         let within = asked_for_one_more(2).judged_by(ContractsHold::default());
         assert_eq!(within, Ok(()));
         let beyond = asked_for_one_more(1).judged_by(ContractsHold::default());
@@ -129,10 +133,10 @@ mod tests {
     }
 
     #[test]
-    fn what_outsourcers_had_before_their_contract_allowed_less_holds() {
+    fn allows_existing_work_after_contract_limit_is_lowered() {
         let mut made = asked_for_one_more(1);
         made.before = made.after.clone();
-        // Nothing new is said: ben is asked as before.
+        // Nothing changes: Ben's offer already existed.
         made.events
             .retain(|event| matches!(event, Event::PhaseChanged { .. }));
         assert_eq!(made.judged_by(ContractsHold::default()), Ok(()));

@@ -1,9 +1,9 @@
-//! Every deadline fires once, when it is due, or is cleared by an event that says why.
+//! Invariant: every deadline either fires exactly once, when it is due, or is canceled by an event.
 //!
-//! For each conversation all timers are kept that its record has set. After an entry each of those that it had before is
-//! still set, or has fired, or something happened that clears a timer of its kind. In a tick nothing moves but by a timer
-//! that is due; what has fired is not set any more; and after a tick that has got through nothing is due that has not
-//! fired. Pauses of agents likewise.
+//! The check tracks all timers of each conversation. After an entry, each earlier timer must still
+//! be set, have fired, or have been canceled by an event that applies to its kind. During a tick,
+//! only a due timer may change a conversation, and a timer that fired must no longer be set. After
+//! a tick that finishes its work, no timer may be overdue. The same applies to agents' backoffs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,14 +30,15 @@ pub(super) struct DeadlinesFireOnce {
     armed: BTreeMap<LogIndex, Vec<Armed>>,
     by_due: BTreeSet<(CellTime, LogIndex)>,
     pauses: BTreeMap<AgentId, Vec<(ChannelId, CellTime)>>,
-    /// What the present entry did to each conversation.
+    /// The timer-related effects of the current entry on each conversation.
     now: BTreeMap<LogIndex, Causes>,
-    /// Every timer is to be looked at again, because plans or leaders have changed.
+    /// Whether all timers must be recomputed, for example because the routing configuration or the
+    /// leader changed.
     all_anew: bool,
 }
 
 impl DeadlinesFireOnce {
-    /// From this state on.
+    /// Starts tracking timers from the given state.
     pub(super) fn of(state: &State) -> Self {
         let mut rule = Self::default();
         rule.anew(state, &Leaders::of(state));
@@ -99,7 +100,7 @@ impl Invariant for DeadlinesFireOnce {
                 return Ok(());
             }
             let id = found.id;
-            let what = format!("deadline of {id} is later than its first timer, or missing");
+            let what = format!("the deadline of conversation {id} is missing or later than its first timer");
             fails(id, what)
         })
     }
@@ -165,7 +166,7 @@ impl DeadlinesFireOnce {
                 let seen = known.seen(conversation.index);
                 let mut open = seen.into_iter().flat_map(|seen| &seen.offers);
                 if seen.is_some() && !open.any(|(open, ..)| open == offer) {
-                    let what = format!("offer {offer} of {conversation} ended and was not open");
+                    let what = format!("offer {offer} of conversation {conversation} ended but was not open");
                     return fails(*conversation, what);
                 }
                 match outcome {
@@ -186,7 +187,7 @@ impl DeadlinesFireOnce {
         }
     }
 
-    /// Notes what an event does to the timers of whom.
+    /// Records which conversations' timers an event affects.
     fn note(&mut self, known: &Known, state: &State, event: &Event) {
         match event {
             Event::LeaderStarted { .. } | Event::PlanAdopted { .. } | Event::Archived(_) => {
@@ -225,7 +226,8 @@ impl DeadlinesFireOnce {
         }
     }
 
-    /// A conversation was moved by one of these timers: one of them was set and due, and has fired by this.
+    /// Checks that one of the timers in `by` was set and due when the conversation changed, and
+    /// marks it as fired.
     fn moves(&mut self, known: &Known, at: &At<'_>, id: ConversationId, by: &[Timer]) -> Found {
         let causes = self.now.entry(id.index).or_default();
         let set = self.armed.get(&id.index).map_or(&[][..], Vec::as_slice);
@@ -234,7 +236,8 @@ impl DeadlinesFireOnce {
             causes.fired.push(*due);
             return Ok(());
         }
-        // What was set in this very entry may be due in it, and a defect sets aside at any time.
+        // A timer set in this entry may also be due in it, and a defect can quarantine a
+        // conversation at any time.
         let broke = |event: &Event| matches!(event, Event::Quarantined { conversation, .. } if *conversation == id);
         if causes.has_moved() || at.applied.events.iter().any(broke) {
             return Ok(());
@@ -243,15 +246,16 @@ impl DeadlinesFireOnce {
             Some(early) => fails(
                 id,
                 format!(
-                    "{:?} of {id} fired at {} and is due at {}",
+                    "timer {:?} of conversation {id} fired at {} but is due at {}",
                     early.timer, known.now.0, early.due.0
                 ),
             ),
-            None => fails(id, format!("{by:?} of {id} fired and was not set")),
+            None => fails(id, format!("one of the timers {by:?} of conversation {id} fired but none was set")),
         }
     }
 
-    /// What was set before the entry is still set, has fired, or was cleared.
+    /// Checks that each timer that was set before the entry is still set, has fired or was
+    /// canceled.
     fn check(&self, is: &Conversation, after: &[Armed]) -> Found {
         let none = Causes::default();
         let causes = self.now.get(&is.id.index).unwrap_or(&none);
@@ -260,15 +264,16 @@ impl DeadlinesFireOnce {
             let still = after.iter().any(|armed| armed.is(was));
             let fired = causes.fired.iter().any(|fired| fired.is(was));
             if still && fired {
-                let what = format!("{:?} of {} fired and is still set", was.timer, is.id);
+                let what = format!("timer {:?} of conversation {} fired but is still set", was.timer, is.id);
                 return fails(is.id, what);
             }
-            // What is sealed later or sooner, because of what its customer did elsewhere, is to be sealed still.
+            // The customer's activity in other conversations can move the seal timer. It only has
+            // to remain set.
             let seals =
                 was.timer == Timer::Seals && after.iter().any(|armed| armed.timer == Timer::Seals);
             if !still && !fired && !seals && !clears(causes, was.timer) {
                 let what = format!(
-                    "{:?} of {} went away and nothing cleared it",
+                    "timer {:?} of conversation {} disappeared without being canceled",
                     was.timer, is.id
                 );
                 return fails(is.id, what);
@@ -277,7 +282,7 @@ impl DeadlinesFireOnce {
         Ok(())
     }
 
-    /// Nothing is due that has not fired.
+    /// Checks that no timer or backoff is overdue.
     fn check_none_due(&self, state: &State) -> Found {
         let now = state.now();
         if let Some((due, index)) = self.by_due.first().filter(|(due, _)| *due <= now) {
@@ -290,20 +295,20 @@ impl DeadlinesFireOnce {
                 .get(index)
                 .map(|all| all.iter().min_by_key(|armed| armed.due));
             let timer = set.flatten().map(|armed| armed.timer);
-            let what = format!("{timer:?} of {id} is due since {} and has not fired", due.0);
+            let what = format!("timer {timer:?} of conversation {id} was due at {} but has not fired", due.0);
             return fails(id, what);
         }
         let there = |name: &&AgentId| state.agents.contains_key(*name);
         for (name, running) in self.pauses.iter().filter(|(name, _)| there(name)) {
             if let Some((channel, until)) = running.iter().find(|(_, until)| *until <= now) {
-                let what = format!("a pause of {name} on {channel} is over since {}", until.0);
+                let what = format!("the backoff of agent {name} on {channel} should have ended at {}", until.0);
                 return broken(Rule::DeadlinesFireOnce, name, what);
             }
         }
         Ok(())
     }
 
-    /// In a tick a pause ends when it is over, and not before.
+    /// Checks that a tick does not end an agent's backoff early.
     fn pause_ended(&self, known: &Known, name: &AgentId, event: &Event) -> Found {
         let (Some(running), Event::AgentChanged { agent }) = (self.pauses.get(name), event) else {
             return Ok(());
@@ -315,7 +320,7 @@ impl DeadlinesFireOnce {
         match early {
             None => Ok(()),
             Some((channel, until)) => {
-                let what = format!("a pause of {name} on {channel} ended before {}", until.0);
+                let what = format!("the backoff of agent {name} on {channel} ended before it was due at {}", until.0);
                 broken(Rule::DeadlinesFireOnce, About::Agent(name.clone()), what)
             }
         }

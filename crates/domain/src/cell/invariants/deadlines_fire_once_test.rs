@@ -1,4 +1,4 @@
-//! Made-up entries in which deadlines fire early, twice, late, never, or go away.
+//! Tests with forged entries in which deadlines fire early, twice, late or never, or disappear.
 
 use super::super::made::*;
 use super::*;
@@ -11,10 +11,11 @@ fn judged(made: &Made) -> Option<Rule> {
     rule_of(made.judged_by(DeadlinesFireOnce::of(&made.before)))
 }
 
-/// The tick in which the first deadline of a floor fires; one that was renewed is put back before it.
+/// Returns the tick in which the first deadline fires, skipping ticks that only reschedule an
+/// extended deadline.
 fn due(floor: &mut Floor) -> Made {
     loop {
-        floor.at = floor.cell.next_deadline().expect("one is set").0;
+        floor.at = floor.cell.next_deadline().expect("a deadline should be set").0;
         let made = Made::apply(floor, Command::Tick(Tick::default()));
         let put_back = |event: &Event| matches!(event, Event::DeadlinePutBack { .. });
         if !made.events.iter().all(put_back) {
@@ -24,12 +25,12 @@ fn due(floor: &mut Floor) -> Made {
 }
 
 #[test]
-fn an_offer_that_ends_twice_or_before_its_time_is_seen() {
+fn detects_offer_that_expires_twice_or_early() {
     let (mut floor, _) = asked();
     let made = due(&mut floor);
-    assert_eq!(judged(&made), None, "in time");
+    assert_eq!(judged(&made), None, "on time");
     let ended = |event: &&Event| matches!(event, Event::OfferEnded { .. });
-    let ended = made.events.iter().find(ended).expect("it lapsed").clone();
+    let ended = made.events.iter().find(ended).expect("the offer should have expired").clone();
     let mut twice = made;
     twice.events.push(ended);
     assert_eq!(judged(&twice), Some(Rule::DeadlinesFireOnce), "twice");
@@ -40,7 +41,7 @@ fn an_offer_that_ends_twice_or_before_its_time_is_seen() {
 }
 
 #[test]
-fn a_deadline_that_is_due_and_does_not_fire_is_seen() {
+fn detects_overdue_deadline() {
     let (floor, _) = asked();
     let mut made = Made::of(&floor);
     let ticked = |more_due| Ok(Done::Ticked(Ticked { fired: 0, more_due }));
@@ -49,13 +50,13 @@ fn a_deadline_that_is_due_and_does_not_fire_is_seen() {
     made.after.meta.now = CellTime(u64::MAX / 2);
     assert_eq!(judged(&made), Some(Rule::DeadlinesFireOnce));
     made.reply = ticked(true);
-    assert_eq!(judged(&made), None, "more ticks come");
+    assert_eq!(judged(&made), None, "more ticks will follow");
 }
 
 #[test]
-fn a_deadline_that_fires_and_is_still_set_is_seen() {
+fn detects_deadline_still_set_after_firing() {
     let (mut floor, ..) = busy();
-    // Ana owes ann a first reply: she is warned.
+    // Ana has not sent Ann a first reply, so she gets a warning.
     let made = due(&mut floor);
     assert_eq!(judged(&made), None);
     let warned = |event: &Event| matches!(event, Event::Warned { .. });
@@ -69,7 +70,7 @@ fn a_deadline_that_fires_and_is_still_set_is_seen() {
 }
 
 #[test]
-fn a_deadline_that_goes_away_without_a_cause_is_seen() {
+fn detects_deadline_removed_without_cause() {
     let (mut floor, _, bob) = busy();
     floor.gone(bob, false);
     let mut made = Made::of(&floor);
@@ -81,13 +82,13 @@ fn a_deadline_that_goes_away_without_a_cause_is_seen() {
     made.events = vec![passes];
     assert_eq!(judged(&made), None);
     made.after(bob).gone = None;
-    assert_eq!(judged(&made), Some(Rule::DeadlinesFireOnce), "nobody came");
+    assert_eq!(judged(&made), Some(Rule::DeadlinesFireOnce), "no event canceled the timer");
     made.touch(bob);
-    assert_eq!(judged(&made), None, "the customer came");
+    assert_eq!(judged(&made), None, "the customer reconnected");
 }
 
 #[test]
-fn what_moves_in_a_tick_without_a_deadline_is_seen() {
+fn detects_change_in_tick_without_deadline() {
     let (floor, ann, _) = busy();
     let mut made = Made::of(&floor);
     let owner_epoch = made.after(ann).owner_epoch;
@@ -101,22 +102,22 @@ fn what_moves_in_a_tick_without_a_deadline_is_seen() {
     }];
     assert_eq!(judged(&made), Some(Rule::DeadlinesFireOnce));
     made.command = Command::MatchMore;
-    assert_eq!(judged(&made), None, "by somebody's act");
+    assert_eq!(judged(&made), None, "caused by a command other than a tick");
 }
 
 #[test]
-fn a_pause_that_ends_early_or_never_is_seen() {
+fn detects_backoff_that_ends_early_or_never() {
     let (mut floor, _) = asked();
     due(&mut floor);
     let paused = floor.state().agent(&agent("ana")).unwrap().channels.clone();
-    let until = paused.first().expect("she missed an offer").until;
+    let until = paused.first().expect("ana should have missed an offer").until;
     let mut made = Made::of(&floor);
     person(&mut made.after, "ana").channels[0].until = CellTime(0);
     let ana = made.after.agent(&agent("ana")).unwrap().clone();
     made.events = vec![Event::AgentChanged { agent: ana }];
     assert_eq!(judged(&made), Some(Rule::DeadlinesFireOnce), "too early");
     made.after.meta.now = until;
-    assert_eq!(judged(&made), None, "in time");
+    assert_eq!(judged(&made), None, "on time");
     let mut never = Made::of(&floor);
     never.after.meta.now = until;
     never.reply = Ok(Done::Ticked(Ticked {

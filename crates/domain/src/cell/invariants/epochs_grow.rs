@@ -1,4 +1,4 @@
-//! Owner epochs only grow.
+//! Invariant: a conversation's owner epoch never decreases.
 
 use super::Rule;
 use super::frame::{At, Found, Invariant, Whole, broken};
@@ -29,7 +29,7 @@ fn check(id: ConversationId, was: OwnerEpoch, is: OwnerEpoch) -> Found {
     if is >= was {
         return Ok(());
     }
-    let what = format!("{id} went from epoch {was} to {is}");
+    let what = format!("the owner epoch of conversation {id} decreased from {was} to {is}");
     broken(Rule::EpochsGrow, id, what)
 }
 
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_epoch_that_stays_or_grows_holds() {
+    fn allows_equal_or_higher_epoch() {
         let (floor, _, bob) = busy();
         let mut made = Made::of(&floor);
         made.touch(bob);
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_falls_is_seen() {
+    fn detects_decreasing_epoch() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         made.touch(ann);

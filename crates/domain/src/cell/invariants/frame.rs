@@ -1,6 +1,7 @@
-//! What a rule is given, when it is asked, and how it says what does not hold.
-//! Promise: a rule reads and changes nothing but its own memory; a breach names its rule and whom it is about.
-//! Not here: the rules (a file each), in which order they are asked (`watch`).
+//! The `Invariant` trait, its inputs, and the type that reports a violation.
+//!
+//! An invariant modifies only its own tracking state. A violation identifies the rule and the
+//! affected objects. Each invariant has its own file, and `checker` runs them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,7 +16,7 @@ use crate::cell::event::{Event, Subject};
 use crate::cell::state::State;
 use crate::ids::{AgentId, ConversationId, LogIndex, QueueId};
 
-/// Whom a breach is about.
+/// The object that a violation concerns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum About {
     /// The cell as a whole.
@@ -60,22 +61,22 @@ impl fmt::Display for About {
     }
 }
 
-/// What does not hold.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Violation {
-    /// The rule.
+    /// The invariant that was violated.
     pub rule: Rule,
-    /// Whom it is about.
+    /// The object that the violation concerns.
     pub about: About,
-    /// What was seen.
+    /// A description of what was observed.
     pub what: String,
 }
 
-/// Whether a rule holds.
+/// The result of checking an invariant.
 pub(super) type Found = Result<(), Violation>;
 
-/// A breach of a rule.
+/// Returns an error that reports a violation of `rule`.
 pub(super) fn broken(rule: Rule, about: impl Into<About>, what: impl Into<String>) -> Found {
     Err(Violation {
         rule,
@@ -84,21 +85,21 @@ pub(super) fn broken(rule: Rule, about: impl Into<About>, what: impl Into<String
     })
 }
 
-/// An entry that was applied.
+/// An applied log entry, with its outcome and the resulting state.
 pub(super) struct At<'s> {
-    /// The state after it.
+    /// The state after the entry was applied.
     pub(super) state: &'s State,
-    /// The entry.
+    /// The log entry.
     pub(super) entry: &'s Entry,
-    /// What it did.
+    /// The reply and events that the entry produced.
     pub(super) applied: &'s Applied,
 }
 
-/// A state as a whole.
+/// A complete state, prepared for a full check.
 pub(super) struct Whole<'s> {
-    /// The state.
+    /// The cell state.
     pub(super) state: &'s State,
-    /// What its conversations take of each agent.
+    /// The capacity that each agent has in use, computed from the records.
     pub(super) work: BTreeMap<AgentId, Work>,
 }
 
@@ -109,17 +110,17 @@ impl<'s> Whole<'s> {
     }
 }
 
-/// What an entry touched.
+/// The conversations and agents that an entry affected.
 #[derive(Default)]
 pub(super) struct Touched<'e> {
-    /// Conversations.
+    /// The log indexes of the affected conversations.
     pub(super) conversations: BTreeSet<LogIndex>,
-    /// Agents who may have become free.
+    /// The agents who may have become available.
     pub(super) freed: BTreeSet<&'e AgentId>,
 }
 
 impl<'e> Touched<'e> {
-    /// What these events touched.
+    /// Collects the conversations and agents that these events affect.
     pub(super) fn by(events: &'e [Event]) -> Self {
         let mut touched = Self::default();
         events.iter().for_each(|event| touched.note(event));
@@ -164,40 +165,43 @@ impl<'e> Touched<'e> {
     }
 }
 
-/// One rule. It is asked at the moments that it needs, for what an entry touched and no more; `whole` alone looks at
-/// everything.
+/// An invariant of the cell state. Implement only the hooks that it needs.
+///
+/// The per-entry hooks should examine only what the entry affected. `check_state` and
+/// `check_transition` may scan everything.
 pub(super) trait Invariant: Send {
-    /// What holds in every state.
+    /// Checks the conditions that must be true in every state.
     fn whole(&self, _: &Whole<'_>) -> Found {
         Ok(())
     }
 
-    /// What holds between a state and any later one.
+    /// Checks the conditions that relate a state to any later state.
     fn step(&self, _before: &Whole<'_>, _after: &Whole<'_>) -> Found {
         Ok(())
     }
 
-    /// An entry was applied; `known` is what was known before it.
+    /// Called first for each applied entry. The shadow state does not include the entry yet.
     fn begins(&mut self, _: &Known, _: &At<'_>) -> Found {
         Ok(())
     }
 
-    /// One of its events; `known` has followed those before it.
+    /// Called for each event of the entry. The shadow state includes the preceding events.
     fn event(&mut self, _: &Known, _: &At<'_>, _: &Event) -> Found {
         Ok(())
     }
 
-    /// A conversation that it touched, as it is now; `known` has it as it was, but for its place, its units and its
-    /// offer, which have followed all events.
+    /// Called with the new record of each affected conversation. The shadow state still has the old
+    /// values, except for the queue position, capacity units and offers, which reflect all of the
+    /// entry's events.
     fn touched(&mut self, _: &Known, _: &At<'_>, _is: &Conversation) -> Found {
         Ok(())
     }
 
-    /// All of it was followed.
+    /// Called last for each entry, after the shadow state has been fully updated.
     fn ends(&mut self, _: &Known, _: &At<'_>, _: &Touched<'_>) -> Found {
         Ok(())
     }
 
-    /// Forgets conversations that are no longer in the state.
+    /// Drops tracking data for conversations that are no longer in the state.
     fn prune(&mut self, _: &State) {}
 }

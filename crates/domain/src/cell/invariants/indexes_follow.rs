@@ -1,4 +1,5 @@
-//! What is derived is what the records make it: plans, indexes, loads, free agents.
+//! Invariant: derived data matches the stored records. This covers routing configuration versions,
+//! indexes, agent loads and available agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,11 +41,11 @@ fn check_plans(state: &State) -> Found {
         live.all(|found| state.plan_at(found.pinned).is_some() && state.rules(found).is_some());
     match readable && (state.plans.len() <= PLANS_MAX || state.meta.more_due) {
         true => Ok(()),
-        false => fails(About::Cell, "plans are missing or too many"),
+        false => fails(About::Cell, "a referenced routing configuration is missing, or too many versions are retained"),
     }
 }
 
-/// What each agent is said to hold against what the conversations take.
+/// Compares each agent's indexed load with the capacity that their conversations use.
 fn check_loads(whole: &Whole<'_>) -> Found {
     let (none, derived) = (Work::new(), &whole.state.derived.agents);
     for name in derived.keys().chain(whole.work.keys()) {
@@ -64,14 +65,14 @@ fn check_loads(whole: &Whole<'_>) -> Found {
                 && channels
         });
         if !adds_up {
-            let what = format!("the load of {name} is not what the conversations take");
+            let what = format!("the indexed load of agent {name} does not match their conversations");
             return fails(name, what);
         }
     }
     Ok(())
 }
 
-/// How many conversations outsourcers have at each site.
+/// Checks the indexed number of conversations that outsourced agents have at each site.
 fn check_outsourced(whole: &Whole<'_>) -> Found {
     let mut taken = BTreeMap::<SiteId, u32>::new();
     for (name, work) in whole.work.iter() {
@@ -82,12 +83,13 @@ fn check_outsourced(whole: &Whole<'_>) -> Found {
     }
     match taken == whole.state.derived.outsourced {
         true => Ok(()),
-        false => fails(About::Cell, "outsourcers have other work than is counted"),
+        false => fails(About::Cell, "the indexed conversation count of outsourced agents does not match the records"),
     }
 }
 
-/// How far each queue must be widened until somebody is there who may serve it, looked for among all agents: for customers who
-/// may be served anywhere, and for those of each site alone.
+/// Checks the indexed overflow step at which each queue first has an eligible agent, by scanning
+/// all agents. This is checked for unrestricted customers and for customers restricted to each
+/// single site.
 fn check_there(state: &State) -> Found {
     let queues = state.plan().into_iter().flat_map(|plan| &plan.queues);
     let sites: BTreeSet<&SiteId> = state.agents.values().map(|one| &one.profile.site).collect();
@@ -115,7 +117,7 @@ fn check_there(state: &State) -> Found {
                 state.served_from(queue, &within),
             );
             if counted != (found_from(Agent::is_present), found_from(Agent::takes_work)) {
-                let what = format!("other agents are there for {queue} than are counted");
+                let what = format!("the indexed staffing of queue {queue} does not match the agent records");
                 return fails(queue, what);
             }
         }
@@ -123,12 +125,13 @@ fn check_there(state: &State) -> Found {
     Ok(())
 }
 
-/// For every kind of work that waits, who is free for it and who is not, in the order of asking.
+/// Checks the available and busy agents of each routing class that has waiting conversations,
+/// including the order in which they get offers.
 fn check_free(whole: &Whole<'_>) -> Found {
     for (_, class) in whole.state.derived.classes.iter() {
         if !class.line.is_empty() && !is_free_as_said(whole, class) {
             let what = format!(
-                "the free agents for {:?} are not those who are free, in order",
+                "the index of available agents for {:?} has the wrong members or order",
                 class.key
             );
             return fails(About::Cell, what);
@@ -159,7 +162,7 @@ fn is_free_as_said(whole: &Whole<'_>, class: &Class) -> bool {
         let more = plain::room(state, agent, held(&agent.name), &class.key.channel);
         more as u64
     });
-    // Whom a contract keeps from more stands apart from those who have their hands full.
+    // Agents blocked by a contract limit are indexed separately from agents at capacity.
     let kept = class.busy.iter().chain(classes.kept_by_contract(class));
     let kept: BTreeSet<&AgentId> = kept.collect();
     said.eq(free.iter().map(|agent| &agent.name))
@@ -171,7 +174,8 @@ type OfKinds = BTreeMap<(QueueId, u8), BTreeSet<LineKey>>;
 type Lines = BTreeMap<ClassKey, (BTreeSet<LineKey>, OfKinds)>;
 type FreeSets = BTreeMap<ClassKey, (FreeAgents, BTreeSet<AgentId>)>;
 
-/// The same state with everything derived made anew: what it has of that is not copied first.
+/// Returns a copy of the state with all derived data rebuilt from the records. The existing derived
+/// data is not copied.
 fn rebuilt(state: &State) -> State {
     let mut fresh = State {
         meta: state.meta.clone(),
@@ -200,18 +204,19 @@ fn check_indexes(state: &State) -> Found {
     let (lines, free) = classes(state);
     let (want_lines, want_free) = classes(&fresh);
     if lines != want_lines {
-        return differs("lines");
+        return differs("class queues");
     }
     let known = |key: &ClassKey| want_lines.contains_key(key);
     let only =
         |sets: FreeSets| -> FreeSets { sets.into_iter().filter(|(key, _)| known(key)).collect() };
     match only(free) == only(want_free) {
         true => Ok(()),
-        false => differs("free agents"),
+        false => differs("available agents"),
     }
 }
 
-/// The first index beside the classes that is another than one made anew.
+/// Returns the name of the first index, other than the routing classes, that differs from its
+/// rebuilt version.
 fn other_index(state: &State, fresh: &State) -> Option<&'static str> {
     let (have, want) = (&state.derived, &fresh.derived);
     if have.deadlines != want.deadlines || have.agent_deadlines != want.agent_deadlines {
@@ -227,19 +232,19 @@ fn other_index(state: &State, fresh: &State) -> Option<&'static str> {
         return Some("queues");
     }
     if (&have.due, &have.away) != (&want.due, &want.away) {
-        return Some("due to other cells");
+        return Some("pending cross-cell messages");
     }
     if have.staff != want.staff {
-        return Some("who is there");
+        return Some("staffing");
     }
     if have.classes.full_contracts() != want.classes.full_contracts() {
-        return Some("contracts that are full");
+        return Some("contracts at their limit");
     }
     if have.own_lines != want.own_lines {
-        return Some("lines of single agents");
+        return Some("personal queues");
     }
     if have.classed != want.classed || have.pinned != want.pinned {
-        return Some("plans");
+        return Some("configuration versions");
     }
     let other = want.agents.iter().any(|(name, index)| {
         have.agents.get(name).is_none_or(|other| {
@@ -279,7 +284,7 @@ fn queue_lines(state: &State) -> BTreeMap<QueueId, QueueLine> {
         .collect()
 }
 
-/// Classes that hold work, with their lines and free agents.
+/// Returns the waiting conversations and available agents of each non-empty routing class.
 fn classes(state: &State) -> (Lines, FreeSets) {
     let busy = state
         .derived
@@ -314,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_the_records_do_not_make_is_seen() {
+    fn detects_index_that_differs_from_records() {
         let found = broken_by(|state| state.derived.deadlines.clear());
         assert_eq!(found, Some(Rule::IndexesFollow));
         let found = broken_by(|state| drop(state.derived.agents.remove(&agent("ana"))));
@@ -339,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_that_is_counted_wrong_is_seen() {
+    fn detects_wrong_agent_load() {
         let found = broken_by(|state| {
             let index = state.derived.agents.get_mut(&agent("ana")).unwrap();
             index.load.used += 1;
@@ -348,13 +353,13 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_that_is_named_and_missing_is_seen() {
+    fn detects_missing_routing_config() {
         let found = broken_by(|state| drop(state.plans.remove(&PlanVersion(1))));
         assert_eq!(found, Some(Rule::IndexesFollow));
     }
 
     #[test]
-    fn an_agent_who_is_said_to_be_free_and_is_not_is_seen() {
+    fn detects_unavailable_agent_indexed_as_available() {
         let (floor, ..) = busy();
         let mut state = floor.state().clone();
         person(&mut state, "ana").idle_since = CellTime(0);

@@ -1,7 +1,9 @@
-//! What is remembered of a cell from one entry to the next.
-//! Promise: kept from the events and the records that they touched, so that a fault of the machine's own indexes shows;
-//! as large as the state's conversations, whatever the length of the log.
-//! Not here: what a single rule remembers (its own file).
+//! The shadow state: what the invariant checker remembers about a cell between entries.
+//!
+//! It is built from events and the records that they affect, never from the state machine's
+//! indexes, so that it exposes bugs in those indexes. Its size is proportional to the number of
+//! conversations and independent of the log length. Data that only one invariant needs is kept in
+//! that invariant's file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +17,13 @@ use crate::ids::{
     AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId,
 };
 
-/// A place in the order of service.
+/// The sort key of a queue position: priority, boosted arrival time and log index.
 pub(super) type Place = (u8, i128, LogIndex);
 
-/// Whose units a conversation takes, on which channel, how many.
+/// Capacity that a conversation uses: the agent, the channel and the number of units.
 pub(super) type Taken = (AgentId, ChannelId, u32);
 
-/// What is remembered of one conversation.
+/// The checker's copy of one conversation's relevant fields.
 pub(super) struct Seen {
     pub(super) epoch: OwnerEpoch,
     pub(super) owner: Option<AgentId>,
@@ -29,17 +31,17 @@ pub(super) struct Seen {
     pub(super) queue: QueueId,
     pub(super) rank: i64,
     pub(super) waiting: bool,
-    /// Its place in the line of those that may be offered to anybody.
+    /// The queue position, if the conversation can be offered to any agent.
     pub(super) place: Option<Place>,
     pub(super) taken: Vec<Taken>,
-    /// The open offers with the epoch that each named.
+    /// The open offers, each with the owner epoch that it carries.
     pub(super) offers: Vec<Open>,
-    /// When they were made, and for how many milliseconds.
+    /// When the offers were made, and their timeout in milliseconds.
     pub(super) offered: Option<(CellTime, u64)>,
     pub(super) aged_from: CellTime,
 }
 
-/// An open offer, to whom, and the epoch that it named.
+/// An open offer: its ID, its agent and the owner epoch that it carries.
 pub(super) type Open = (OfferId, AgentId, OwnerEpoch);
 
 fn place_of(found: &Conversation) -> Option<Place> {
@@ -80,27 +82,27 @@ impl Seen {
     }
 }
 
-/// What is known of a cell.
+/// The checker's independent model of a cell.
 pub(super) struct Known {
     seen: BTreeMap<LogIndex, Seen>,
-    /// Those that may be offered to anybody, in order of service.
+    /// The conversations that can be offered to any agent, in service order.
     pub(super) line: BTreeSet<Place>,
     work: BTreeMap<AgentId, BTreeMap<LogIndex, (ChannelId, u32)>>,
-    /// What is on hold, and what each agent has there.
+    /// The agent of each conversation on hold. The next field is the reverse index.
     on_hold: BTreeMap<LogIndex, AgentId>,
     kept: BTreeMap<AgentId, BTreeSet<LogIndex>>,
-    /// What conversations of other cells hold.
+    /// The agent of each reservation held for another cell.
     slots: BTreeMap<OfferId, AgentId>,
-    /// The same by agent: the channel and the units of each.
+    /// The reservations of each agent, with their channel and units.
     slot_work: BTreeMap<AgentId, BTreeMap<OfferId, (ChannelId, u32)>>,
-    /// Cell time after the last entry that was followed.
+    /// The cell time after the last processed entry.
     pub(super) now: CellTime,
-    /// Leaders' starts.
+    /// The history of leader changes.
     pub(super) leaders: Leaders,
 }
 
 impl Known {
-    /// What a state shows.
+    /// Builds the shadow state from a cell state.
     pub(super) fn of(state: &State) -> Self {
         let mut known = Self {
             seen: BTreeMap::new(),
@@ -122,12 +124,12 @@ impl Known {
         known
     }
 
-    /// What is remembered of a conversation.
+    /// Returns the shadow copy of a conversation.
     pub(super) fn seen(&self, index: LogIndex) -> Option<&Seen> {
         self.seen.get(&index)
     }
 
-    /// What an agent holds.
+    /// Returns the capacity that an agent has in use, including reservations for other cells.
     pub(super) fn held(&self, agent: &AgentId) -> Work {
         let held = self.work.get(agent).into_iter().flat_map(BTreeMap::values);
         let slots = self.slot_work.get(agent).into_iter();
@@ -136,12 +138,12 @@ impl Known {
             .collect()
     }
 
-    /// Whose units a conversation of another cell holds.
+    /// Returns the agent of a reservation held for another cell.
     pub(super) fn slot(&self, offer: OfferId) -> Option<&AgentId> {
         self.slots.get(&offer)
     }
 
-    /// What an agent has: whatever takes the agent's units, and what is on hold.
+    /// Returns the conversations that use an agent's capacity or that the agent has on hold.
     pub(super) fn work_of(&self, agent: &AgentId) -> impl Iterator<Item = LogIndex> {
         let work = self.work.get(agent).into_iter();
         let kept = self.kept.get(agent).into_iter();
@@ -149,7 +151,7 @@ impl Known {
             .chain(kept.flat_map(|kept| kept.iter().copied()))
     }
 
-    /// Notes who has a conversation on hold in this phase.
+    /// Updates the on-hold indexes for a conversation that enters `phase`.
     fn hold(&mut self, index: LogIndex, phase: &Phase) {
         if let Some(before) = self.on_hold.remove(&index)
             && let Some(kept) = self.kept.get_mut(&before)
@@ -163,7 +165,7 @@ impl Known {
         }
     }
 
-    /// Remembers a record as it is.
+    /// Stores a shadow copy of the conversation's current record.
     pub(super) fn put(&mut self, found: &Conversation) {
         let (index, seen) = (found.id.index, Seen::of(found));
         self.stand(index, seen.place, seen.taken.clone());
@@ -171,7 +173,7 @@ impl Known {
         self.seen.insert(index, seen);
     }
 
-    /// Notes where a conversation stands and whose units it takes.
+    /// Updates a conversation's queue position and the capacity that it uses.
     fn stand(&mut self, index: LogIndex, place: Option<Place>, taken: Vec<Taken>) {
         if let Some(seen) = self.seen.get_mut(&index) {
             if let Some(old) = seen.place.take() {
@@ -192,7 +194,7 @@ impl Known {
         }
     }
 
-    /// Follows one event, so that the next one is judged by what holds at that moment.
+    /// Applies one event, so that the next event is checked against the state at that point.
     pub(super) fn follow(&mut self, state: &State, event: &Event) {
         match event {
             Event::LeaderStarted { .. } => self.leaders.follow(event, self.now),
@@ -225,7 +227,7 @@ impl Known {
                 ..
             } => self.take_slot(*offer, slot),
             Event::SlotFreed { offer, .. } => self.free_slot(*offer),
-            // Another class or boost is another place.
+            // A change of priority or boost changes the queue position.
             Event::Described { conversation } => {
                 let index = conversation.id.index;
                 let stands = self.seen(index).is_some_and(|seen| seen.place.is_some());
@@ -233,7 +235,7 @@ impl Known {
                     self.stand(index, Some(plain::place(found)), Vec::new());
                 }
             }
-            // Set aside, it stands in no line for what follows in the same entry.
+            // A quarantined conversation is in no queue for the rest of the entry.
             Event::Quarantined { conversation, .. } => {
                 self.stand(conversation.index, None, Vec::new());
             }
@@ -259,7 +261,8 @@ impl Known {
         let Some(found) = state.conversation(id) else {
             return;
         };
-        // What the place depends on is settled before the line is asked for it.
+        // The fields that determine the position are final before matching reads the queue, so the
+        // record after the entry can be used.
         let place = match phase {
             Phase::Queued(waiting) if waiting.held == Held::No => {
                 found.quarantined.is_none().then(|| plain::place(found))
@@ -270,7 +273,7 @@ impl Known {
         self.hold(id.index, phase);
     }
 
-    /// Forgets conversations that are no longer in the state.
+    /// Drops conversations that are no longer in the state.
     pub(super) fn prune(&mut self, state: &State) {
         let gone = |index: &LogIndex| state.conversations.get(index).is_none();
         let gone: Vec<LogIndex> = self.seen.keys().copied().filter(gone).collect();

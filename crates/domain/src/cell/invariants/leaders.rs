@@ -1,25 +1,26 @@
-//! The time that leaders' starts have given back, followed from the events.
-//! Promise: computed beside the machine's own record of leaders and never from it, but where the watch begins.
-//! Not here: what is due (`timers`).
+//! Tracks how leader changes extend deadlines.
+//!
+//! The extensions are computed from events. The state machine's own leader record is read only
+//! once, when checking starts. Due times are computed in `timers`.
 
 use crate::cell::event::Event;
 use crate::cell::meta::EXTENSIONS_MAX;
 use crate::cell::state::State;
 use crate::ids::CellTime;
 
-/// Leaders' starts.
+/// The history of leader changes that affect deadlines.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Leaders {
-    /// The last start.
+    /// When the latest leader started.
     pub(super) started_at: Option<CellTime>,
-    /// The last one that gave every period again.
+    /// When the last leader change that fully restarted all timeouts occurred.
     pub(super) full_since: CellTime,
-    /// Those since then, with the time without a leader before each.
+    /// Later leader changes, each with the preceding time without a leader in milliseconds.
     given: Vec<(CellTime, u64)>,
 }
 
 impl Leaders {
-    /// What a state remembers.
+    /// Initializes the history from the state's leader record.
     pub(super) fn of(state: &State) -> Self {
         let leader = &state.meta.leader;
         let given = leader.extensions.iter().map(|given| (given.at, given.ms));
@@ -30,7 +31,7 @@ impl Leaders {
         }
     }
 
-    /// Follows an event of an entry after which cell time is `now`.
+    /// Applies an event. `now` is the cell time after its entry.
     pub(super) fn follow(&mut self, event: &Event, now: CellTime) {
         let Event::LeaderStarted {
             full,
@@ -50,20 +51,22 @@ impl Leaders {
         self.given
             .push((now, without_leader_ms.saturating_add(*moved_ms)));
         if self.given.len() > EXTENSIONS_MAX {
-            // Of very many the machine adds the first to the next: whoever began between them gets more.
+            // Over the limit, the state machine merges the oldest extension into the next. Timers
+            // that started between the two get extra time.
             let (_, first) = self.given.remove(0);
             self.given[0].1 = self.given[0].1.saturating_add(first);
         }
     }
 
-    /// When something is due that began then and lasts so long while there is a leader.
+    /// Returns the due time of a timeout that started at `since` and lasts `period_ms`, including
+    /// extensions for leader changes.
     pub(super) fn due(&self, since: CellTime, period_ms: u64) -> CellTime {
         let base = since.max(self.full_since);
         let given = self.given.iter().filter(|(at, _)| *at > base);
         given.fold(base.plus_ms(period_ms), |due, (_, ms)| due.plus_ms(*ms))
     }
 
-    /// Whether a leader has started since then.
+    /// Returns true if a leader has started at or after `then`.
     pub(super) fn started_since(&self, then: CellTime) -> bool {
         self.started_at.is_some_and(|at| at >= then)
     }
@@ -83,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_gives_the_whole_period_again_or_the_time_without_a_leader() {
+    fn leader_change_restarts_or_extends_timeouts() {
         let mut leaders = Leaders::default();
         assert_eq!(leaders.due(CellTime(10), 100), CellTime(110));
         leaders.follow(&start(true, 7), CellTime(50));
@@ -93,7 +96,7 @@ mod tests {
         assert_eq!(
             leaders.due(CellTime(60), 100),
             CellTime(160),
-            "began after it"
+            "the timeout started after the leader change"
         );
         assert!(leaders.started_since(CellTime(60)) && !leaders.started_since(CellTime(61)));
     }

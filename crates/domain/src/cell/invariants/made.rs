@@ -1,6 +1,7 @@
-//! Made-up states: what a correct machine makes, altered by hand, so that each rule is seen to break.
-//! Promise: an unaltered one is judged to hold.
-//! Not here: claims.
+//! Test fixtures for the invariants: valid states and entries that tests corrupt by hand to trigger
+//! each violation.
+//!
+//! An unmodified fixture passes all checks. There are no fixtures for remote agent requests here.
 
 use super::frame::{At, Found, Invariant, Touched, Whole};
 use super::known::Known;
@@ -14,7 +15,8 @@ use crate::cell::tests::support::*;
 use crate::cell::{Applied, State};
 use crate::ids::*;
 
-/// A state with one entry that did nothing, to be altered.
+/// A log entry with the states before and after it, for a test to modify. By default the entry has
+/// no effect.
 pub(super) struct Made {
     pub(super) before: State,
     pub(super) after: State,
@@ -34,7 +36,7 @@ impl Made {
         }
     }
 
-    /// The entry that a floor applies now, to be altered afterwards.
+    /// Applies a command to the test cell and captures the entry for modification.
     pub(super) fn apply(floor: &mut Floor, command: Command) -> Self {
         let before = floor.state().clone();
         let applied = floor.apply(command.clone());
@@ -60,18 +62,18 @@ impl Made {
         (entry, applied)
     }
 
-    /// What every rule says of the entry.
+    /// Checks the entry against all invariants.
     pub(super) fn judged(&self) -> Found {
         let (entry, applied) = self.entry();
         Watch::begin(&self.before).check(&self.after, &entry, &applied)
     }
 
-    /// The rule that it breaks.
+    /// Returns the invariant that the entry violates. Panics if there is none.
     pub(super) fn breaks(&self) -> Rule {
-        self.judged().expect_err("it does not hold").rule
+        self.judged().expect_err("an invariant should be violated").rule
     }
 
-    /// What one rule alone says of the entry.
+    /// Checks the entry against a single invariant.
     pub(super) fn judged_by(&self, mut rule: impl Invariant) -> Found {
         let (entry, applied) = self.entry();
         let (state, mut known) = (&self.after, Known::of(&self.before));
@@ -96,7 +98,7 @@ impl Made {
         rule.ends(&known, &at, &touched)
     }
 
-    /// An event that touches a conversation and says nothing of it.
+    /// Adds a neutral event that marks the conversation as affected by the entry.
     pub(super) fn touch(&mut self, conversation: ConversationId) {
         self.events.push(Event::CustomerPresence {
             conversation,
@@ -104,43 +106,43 @@ impl Made {
         });
     }
 
-    /// The record of a conversation after the entry, to be altered.
+    /// Returns a mutable reference to a conversation in the state after the entry.
     pub(super) fn after(&mut self, id: ConversationId) -> &mut Conversation {
         self.after.conversations.get_mut(&id.index).unwrap()
     }
 }
 
-/// The record of a conversation, to be altered.
+/// Returns a mutable reference to a conversation's record.
 pub(super) fn record(state: &mut State, id: ConversationId) -> &mut Conversation {
     state.conversations.get_mut(&id.index).unwrap()
 }
 
-/// The record of an agent, to be altered.
+/// Returns a mutable reference to an agent's record.
 pub(super) fn person<'s>(state: &'s mut State, name: &str) -> &'s mut Agent {
     state.agent_mut(&agent(name)).unwrap()
 }
 
-/// The rule that a whole state breaks.
+/// Returns the invariant that a state violates. Panics if there is none.
 pub(super) fn breaks(state: &State) -> Rule {
-    check_invariants(state).expect_err("it does not hold").rule
+    check_invariants(state).expect_err("an invariant should be violated").rule
 }
 
-/// What one rule alone says of a whole state.
+/// Checks a state against a single invariant.
 pub(super) fn whole(rule: &impl Invariant, state: &State) -> Found {
     rule.whole(&Whole::of(state))
 }
 
-/// What one rule alone says of a state and a later one.
+/// Checks a transition between two states against a single invariant.
 pub(super) fn step(rule: &impl Invariant, before: &State, after: &State) -> Found {
     rule.step(&Whole::of(before), &Whole::of(after))
 }
 
-/// The rule of a breach.
+/// Returns the violated invariant, or `None` if the check passed.
 pub(super) fn rule_of(found: Found) -> Option<Rule> {
     found.err().map(|violation: Violation| violation.rule)
 }
 
-/// A floor on which ana has accepted the conversation of ann and bob waits.
+/// Builds a test cell in which agent Ana has accepted Ann's conversation and Bob is waiting.
 pub(super) fn busy() -> (Floor, ConversationId, ConversationId) {
     let mut floor = Floor::with(|plan| {
         for agent in plan.agents.values_mut() {
@@ -154,7 +156,7 @@ pub(super) fn busy() -> (Floor, ConversationId, ConversationId) {
     (floor, ann, bob)
 }
 
-/// A floor on which ana is asked for the conversation of ann.
+/// Builds a test cell in which agent Ana has an offer for Ann's conversation.
 pub(super) fn asked() -> (Floor, ConversationId) {
     let mut floor = Floor::new();
     floor.log_in("ana");

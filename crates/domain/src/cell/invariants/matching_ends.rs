@@ -1,11 +1,16 @@
-//! Matching that goes on ends within the steps that the work needs.
+//! Invariant: matching that spans several entries terminates within a bounded number of them.
 //!
-//! The bound: a `MatchMore` makes 64 matches, each of which takes one conversation that waits out of its line, so for W
-//! that wait `ceil(W / 64)` of them suffice. Before it matches, the same entry moves up to 1,024 conversations to the
-//! lines of a new plan, as many to another plan than one above the limit, and those of one queue that a supervisor has
-//! steered; until all have moved, an entry may find nothing to match. So there may be one entry for each step of the
-//! longest of these moves beside them, and the last of those matches as well. How many of W find an agent is not asked:
-//! that would need the very search that is judged.
+//! A `MatchMore` entry makes up to 64 matches, and each match removes one waiting conversation from
+//! its queue. For W waiting conversations, `ceil(W / 64)` entries are therefore enough.
+//!
+//! Before matching, the same entry also makes up to three kinds of moves, each of up to 1,024
+//! conversations: into the queues of a new routing configuration, off a configuration version that
+//! exceeds the retention limit, and within one queue that a supervisor paused or resumed. Until
+//! these moves finish, an entry may find nothing to match. The bound therefore adds one entry for
+//! each batch of the longest move, and the last of those entries also matches.
+//!
+//! The bound ignores how many of the W conversations can find an agent, because computing that
+//! would need the very search that is being checked.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +27,8 @@ use crate::ids::QueueId;
 
 #[derive(Default)]
 pub(super) struct MatchingEnds {
-    /// `MatchMore` entries since more was due first or something happened beside them, and how many suffice.
+    /// The number of `MatchMore` entries since deferred work began or another entry had an effect,
+    /// and the limit on that number.
     more: Option<(u64, u64)>,
 }
 
@@ -39,10 +45,10 @@ impl Invariant for MatchingEnds {
                 if *steps < *suffice {
                     return Ok(());
                 }
-                let what = format!("matching is not at its end after {steps} entries");
+                let what = format!("matching has not finished after {steps} entries");
                 broken(Rule::MatchingEnds, About::Cell, what)
             }
-            // An entry in which nothing happened leaves no more to do than there was.
+            // An entry without events adds no work.
             Some(_) if at.applied.events.is_empty() => Ok(()),
             _ => {
                 self.more = Some((0, suffices(at.state)));
@@ -52,7 +58,7 @@ impl Invariant for MatchingEnds {
     }
 }
 
-/// Entries after which nothing is left to do.
+/// Returns the maximum number of entries needed to finish all deferred work.
 fn suffices(state: &State) -> u64 {
     let plan = state.meta.plan;
     let (mut waiting, mut behind, mut live) = (0_usize, 0_usize, 0_usize);
@@ -71,7 +77,7 @@ fn suffices(state: &State) -> u64 {
     };
     let steered = state.queues.values().filter(|queue| {
         let paused = queue.steered.as_ref().is_some_and(|steered| steered.paused);
-        // While a part has moved, the place is neither none nor the first one.
+        // While a queue is partly suspended, the boundary is neither `None` nor the first position.
         paused != queue.aside_from.is_some() || queue.aside_from != queue.aside_wanted()
     });
     let asides = steered.map(|queue| {
@@ -97,7 +103,8 @@ mod tests {
     use crate::cell::reply::Done;
     use crate::cell::tests::support::*;
 
-    /// How many `MatchMore` entries are taken of a cell in which more is due and that never gets on.
+    /// Returns how many `MatchMore` entries the checker accepts from a cell that has deferred work
+    /// but makes no progress.
     fn taken(floor: &Floor) -> usize {
         let before = floor.state().clone();
         let mut state = before.clone();
@@ -122,19 +129,19 @@ mod tests {
     }
 
     #[test]
-    fn matching_that_goes_on_longer_than_the_work_needs_is_seen() {
+    fn detects_matching_that_exceeds_bound() {
         let mut floor = Floor::new();
-        assert_eq!(taken(&floor), 0, "nothing waits: one entry is enough");
+        assert_eq!(taken(&floor), 0, "one entry is enough for an empty queue");
         for n in 0..64 {
             floor.open(&format!("c{n}"));
         }
-        assert_eq!(taken(&floor), 0, "one entry for 64");
+        assert_eq!(taken(&floor), 0, "one entry is enough for 64 conversations");
         floor.open("one more");
-        assert_eq!(taken(&floor), 1, "a second one for the 65th");
+        assert_eq!(taken(&floor), 1, "the 65th conversation needs a second entry");
     }
 
     #[test]
-    fn lines_of_a_new_plan_take_one_entry_more() {
+    fn new_routing_config_allows_one_extra_entry() {
         let mut floor = Floor::new();
         floor.open("ann");
         let mut made = Made::of(&floor);
@@ -144,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_without_effect_do_not_hide_that_it_never_ends() {
+    fn empty_ticks_do_not_reset_the_bound() {
         let (floor, ..) = busy();
         let mut state = floor.state().clone();
         state.meta.more_due = true;
@@ -162,6 +169,6 @@ mod tests {
             };
             watch.check(&state, &entry, &applied).is_ok()
         });
-        assert_eq!(taken.count(), 1, "bob waits: one entry is enough");
+        assert_eq!(taken.count(), 1, "one entry is enough when only bob is waiting");
     }
 }

@@ -1,4 +1,5 @@
-//! Memory is bounded: every list in a record and in the cell has its bound.
+//! Invariant: memory use is bounded. Every list in a record or in the cell stays within its size
+//! limit.
 
 use super::Rule;
 use super::frame::{About, At, Found, Invariant, Whole, broken};
@@ -17,11 +18,13 @@ use crate::cell::requests::REQUESTS_MAX;
 use crate::cell::state::{CONVERSATIONS_MAX, PLANS_MAX, State};
 use crate::plan::ATTRIBUTES_MAX;
 
-/// Rows of one table: customers', agents' and staff's.
+/// Maximum number of rows in an idempotency table, which has separate quotas for customers, agents
+/// and supervisors.
 const ROWS_MAX: usize = 3 * REQUESTS_MAX;
-/// Topics of one conversation.
+/// Maximum number of topics per conversation.
 const TOPICS_MAX: usize = 16;
-/// Items beyond the reserve: those that end a conversation are always written.
+/// Number of transcript items allowed beyond the reserve, because the items that end a conversation
+/// are always written.
 const LAST_ITEMS: usize = 2;
 
 #[derive(Default)]
@@ -35,16 +38,16 @@ impl Invariant for MemoryBounded {
             let name = &agent.name;
             within(name, "devices", agent.devices.len(), DEVICES_MAX)?;
             within(name, "requests", agent.requests.len(), ROWS_MAX)?;
-            within(name, "busy days", agent.busy.len(), BUSY_DAYS_MAX)?;
-            within(name, "minutes of its hour", agent.lately.len(), MINUTES_MAX)?;
+            within(name, "days of occupancy history", agent.busy.len(), BUSY_DAYS_MAX)?;
+            within(name, "minutes of hourly usage", agent.lately.len(), MINUTES_MAX)?;
         }
         for queue in state.queues.values() {
             let name = &queue.name;
             let seconds = SPIKE_WINDOW_S as usize + 1;
-            within(name, "seconds of its window", queue.window.len(), seconds)?;
-            // Whoever is counted in a slice is counted in the totals too.
+            within(name, "seconds in its offer expiry window", queue.window.len(), seconds)?;
+            // Every site that appears in a time slice also appears in the totals.
             let slices = RECENT_SLICES as usize * queue.totals.len();
-            within(name, "recent slices", queue.recent.len(), slices)?;
+            within(name, "recent time slices", queue.recent.len(), slices)?;
             within(name, "requests", queue.requests.len(), ROWS_MAX)?;
         }
         check_cell(state)
@@ -60,7 +63,7 @@ fn within(about: impl Into<About>, what: &str, have: usize, most: usize) -> Foun
         return Ok(());
     }
     let about = about.into();
-    let what = format!("{about} has {have} {what}, and {most} are the most");
+    let what = format!("{about} has {have} {what}, but the limit is {most}");
     broken(Rule::MemoryBounded, about, what)
 }
 
@@ -69,18 +72,18 @@ fn check(found: &Conversation) -> Found {
     within(found.id, "items and remarks", found.entries(), items)?;
     within(
         found.id,
-        "agents passed over",
+        "excluded agents",
         found.passed_over.len(),
         PASSED_OVER_MAX,
     )?;
-    within(found.id, "receipts", found.receipts.len(), RECEIPTS_MAX)?;
+    within(found.id, "routing decisions", found.receipts.len(), RECEIPTS_MAX)?;
     within(found.id, "requests", found.requests.len(), ROWS_MAX)?;
     within(found.id, "topics", found.topics.len(), TOPICS_MAX)?;
     let attributes = found.attributes.len();
     within(found.id, "attributes", attributes, ATTRIBUTES_MAX)?;
     let named = found.receipts.iter().map(|receipt| receipt.excluded.len());
     let most = named.max().unwrap_or(0);
-    within(found.id, "agents named in a receipt", most, EXCLUSIONS_MAX)?;
+    within(found.id, "excluded agents in a routing decision", most, EXCLUSIONS_MAX)?;
     let free = found
         .receipts
         .iter()
@@ -88,7 +91,7 @@ fn check(found: &Conversation) -> Found {
     let most = free.max().unwrap_or(0);
     within(
         found.id,
-        "free agents named in a receipt",
+        "candidate agents in a routing decision",
         most,
         CONSIDERED_MAX,
     )
@@ -105,9 +108,9 @@ fn check_cell(state: &State) -> Found {
         )?;
     }
     let given = state.meta.leader.extensions.len();
-    within(cell(), "extensions of deadlines", given, EXTENSIONS_MAX)?;
+    within(cell(), "deadline extensions", given, EXTENSIONS_MAX)?;
     if !state.meta.more_due {
-        within(cell(), "floor plans", state.plans.len(), PLANS_MAX)?;
+        within(cell(), "routing configurations", state.plans.len(), PLANS_MAX)?;
     }
     let all = state.meta.conversations as usize;
     within(cell(), "conversations", all, CONVERSATIONS_MAX as usize)?;
@@ -116,7 +119,7 @@ fn check_cell(state: &State) -> Found {
         let about = customer.last.map_or(About::Cell, About::from);
         within(
             about,
-            "requests of its customer",
+            "idempotency records for its customer",
             customer.requests.len(),
             ROWS_MAX,
         )?;
@@ -130,7 +133,7 @@ fn check_cell(state: &State) -> Found {
     });
     within(
         cell(),
-        "resting conversations",
+        "ended conversations that are not yet sealed",
         resting.count(),
         RESTING_MAX,
     )
@@ -155,12 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_floor_makes_is_within_its_bounds() {
+    fn valid_state_is_within_limits() {
         assert_eq!(judged(|_| {}), None);
     }
 
     #[test]
-    fn a_record_over_its_bound_is_seen_when_it_is_touched_and_in_a_whole_state() {
+    fn detects_oversized_record_incrementally_and_in_full_check() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         made.touch(ann);
@@ -177,11 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn receipts_requests_and_devices_over_their_bounds_are_seen() {
+    fn detects_too_many_decisions_requests_or_devices() {
         let (floor, ann, _) = busy();
         let found = judged(|state| {
             let record = record(state, ann);
-            let receipt = record.receipts.first().expect("of the offer").clone();
+            let receipt = record.receipts.first().expect("the offer should have a routing decision").clone();
             record.receipts = vec![receipt; RECEIPTS_MAX + 1];
         });
         assert_eq!(found, Some(Rule::MemoryBounded));
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_the_cell_over_their_bounds_are_seen() {
+    fn detects_oversized_cell_level_lists() {
         let given = Extension {
             at: CellTime(0),
             ms: 1,

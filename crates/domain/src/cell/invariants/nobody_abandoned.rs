@@ -1,9 +1,10 @@
-//! Nobody is abandoned for our outage: what we caused never counts against anyone.
+//! Invariant: a server-side outage never counts against a customer or an agent.
 //!
-//! A customer has the whole time to come back while the cell has a leader, and the longer one where we are to blame. An
-//! agent misses no offer that a leader's start interrupted, that was shown late, that lapsed while the agent's edge was
-//! out of reach or while very many lapse; nor is an agent doubted before a leader has had time to hear of it, and work is
-//! not taken from one who was silent for less than the time that counts.
+//! A disconnected customer gets the full abandon timeout while the cell has a leader, and the
+//! longer timeout if an outage caused the disconnect. An expired offer does not count as missed if
+//! a leader change interrupted it, it was shown late, the agent's edge was unreachable, or many
+//! offers were expiring at the time. A new leader does not expire a lease before it has had time to
+//! receive heartbeats. An agent does not lose work before the applicable timeout has passed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,27 +23,30 @@ use crate::cell::state::State;
 use crate::cell::transcript::{HoldReason, ItemKind, RequeueReason};
 use crate::ids::{AgentId, CellTime, ChannelId, ConversationId, OfferId, QueueId};
 
-/// Heartbeats that a leader must have had time for before anybody is called silent.
+/// Minimum number of heartbeat intervals that a new leader must wait before it expires any lease.
 const HEARTBEATS: u64 = 3;
-/// An offer that was shown after more than a quarter of its time was not missed.
+/// An expired offer does not count as missed if it was shown after more than a quarter of the offer
+/// period.
 const LATE_DIVISOR: u64 = 4;
 
 #[derive(Default)]
 pub(super) struct NobodyAbandoned {
-    /// When open offers were shown.
+    /// When each open offer was shown.
     shown: BTreeMap<OfferId, CellTime>,
-    /// Offers missed in a row by agent and channel, and whether that has led to silence.
+    /// Consecutive missed offers per agent and channel, and whether the agent is marked as not
+    /// responding.
     misses: BTreeMap<AgentId, Vec<(ChannelId, u32, bool)>>,
-    /// Queues of which too many offers lapse.
+    /// Queues with a spike of expired offers.
     spiking: BTreeSet<QueueId>,
-    /// Agents who have missed an offer in the present entry by their own doing, and its queue.
+    /// Agents who are responsible for missing an offer in the current entry, with the offer's
+    /// queue.
     missed: BTreeSet<(AgentId, QueueId)>,
-    /// Agents of whom another cell has said in the present entry that they missed one.
+    /// Agents with a missed offer that another cell reported in the current entry.
     told: BTreeSet<AgentId>,
 }
 
 impl NobodyAbandoned {
-    /// From this state on.
+    /// Starts tracking offers and misses from the given state.
     pub(super) fn of(state: &State) -> Self {
         let mut rule = Self::default();
         for found in state.conversations() {
@@ -114,7 +118,7 @@ impl Invariant for NobodyAbandoned {
                 let mut missed = self.missed.iter();
                 if !missed.any(|(_, queue)| !self.spiking.contains(queue)) {
                     let what = format!(
-                        "the agent of {offer} is said to have missed it through no fault of theirs"
+                        "offer {offer} was counted as missed, but the agent was not at fault"
                     );
                     return fails(About::Cell, what);
                 }
@@ -162,13 +166,13 @@ impl Invariant for NobodyAbandoned {
     }
 }
 
-/// Whether an item says that work went back to its line because its agent was lost.
+/// Returns true if a transcript item records a requeue caused by a lost agent.
 fn is_of_lost(kind: &ItemKind) -> bool {
     let reason = RequeueReason::AgentLost;
     *kind == ItemKind::Requeued { reason }
 }
 
-/// Whether an offer that lapsed now was missed through no fault of the agent.
+/// Returns true if the agent is not responsible for the offer that just expired.
 fn is_our_fault(
     known: &Known,
     at: &At<'_>,
@@ -186,29 +190,31 @@ fn is_our_fault(
     late || known.leaders.started_since(made_at) || tick.unreachable.contains(agent)
 }
 
-/// A customer who is gone has had the whole time while there was a leader.
+/// Checks that the customer of an abandoned conversation had the full timeout while the cell had a
+/// leader.
 fn check_abandoned(known: &Known, state: &State, id: ConversationId) -> Found {
     let Some(found) = state.conversation(id) else {
         return Ok(());
     };
     let Some((since, period_ms)) = gone_for(state, found) else {
-        return fails(id, format!("{id} was abandoned, and its customer is there"));
+        return fails(id, format!("conversation {id} was abandoned while its customer was connected"));
     };
     let due = known.leaders.due(since, period_ms);
     if known.now >= due {
         return Ok(());
     }
     let what = format!(
-        "{id} was abandoned at {}, and its customer had until {} with a leader",
+        "conversation {id} was abandoned at {}, but its customer had until {} to reconnect",
         known.now.0, due.0
     );
     fails(id, what)
 }
 
-/// Whoever is called silent was so while a leader could have heard of it.
+/// Checks that an agent is marked as suspect or lost only after the leader has had time to receive
+/// heartbeats.
 fn check_doubted(known: &Known, state: &State, agent: &Agent) -> Found {
     let doubted = matches!(agent.lease, LeaseState::Suspect | LeaseState::Lost);
-    // What was said of the lease earlier was judged then.
+    // Earlier lease changes were checked when they happened.
     if !doubted || agent.lease_since != known.now {
         return Ok(());
     }
@@ -221,7 +227,8 @@ fn check_doubted(known: &Known, state: &State, agent: &Agent) -> Found {
         Some(earliest) if known.now < earliest => {
             let name = &agent.name;
             let what = format!(
-                "{name} was called silent at {}, before {}, {HEARTBEATS} heartbeats after a leader's start",
+                "the lease of agent {name} expired at {}, before {}, which is {HEARTBEATS} \
+                 heartbeats after the leader started",
                 known.now.0, earliest.0
             );
             fails(name, what)
@@ -230,7 +237,7 @@ fn check_doubted(known: &Known, state: &State, agent: &Agent) -> Found {
     }
 }
 
-/// Work that is kept for a lost agent was left alone for the time that counts.
+/// Checks that a lost agent's conversation is not held or requeued before the applicable timeout.
 fn check_lost(known: &Known, at: &At<'_>, id: ConversationId, name: &AgentId) -> Found {
     let state = at.state;
     let (Some(found), Some(agent)) = (state.conversation(id), state.agents.get(name)) else {
@@ -239,10 +246,10 @@ fn check_lost(known: &Known, at: &At<'_>, id: ConversationId, name: &AgentId) ->
     let Some(ms) = lost_ms(at, found) else {
         return Ok(());
     };
-    // Of an agent of another cell that cell says for how long there was silence.
+    // For a remote agent, their own cell reports how long they were silent.
     if let Command::AgentAway(away) = &at.entry.command {
         let what = format!(
-            "{id} was taken from {name} after {} ms and not {ms}",
+            "conversation {id} was taken from agent {name} after {} ms of silence, but the timeout is {ms} ms",
             away.silent_ms
         );
         let about = About::Both(id, name.clone());
@@ -257,13 +264,14 @@ fn check_lost(known: &Known, at: &At<'_>, id: ConversationId, name: &AgentId) ->
         return Ok(());
     }
     let what = format!(
-        "{id} was taken from {name} at {} and not after {}, with a leader",
+        "conversation {id} was taken from agent {name} at {}, before the timeout at {}",
         known.now.0, due.0
     );
     fails(About::Both(id, name.clone()), what)
 }
 
-/// How long the owner of a conversation may be silent.
+/// Returns how long, in milliseconds, a conversation's owner may be silent before the lost-agent
+/// policy applies.
 fn lost_ms(at: &At<'_>, found: &Conversation) -> Option<u64> {
     let rules = plain::rules(at.state, found.pinned, found)?;
     let usual_ms = rules.timers.agent_lost_ms;
@@ -280,7 +288,8 @@ fn lost_ms(at: &At<'_>, found: &Conversation) -> Option<u64> {
 }
 
 impl NobodyAbandoned {
-    /// Misses are counted only where an offer lapsed in the same entry that nobody else is to blame for.
+    /// Checks that an agent's miss count grows only if an offer expired in the same entry and the
+    /// agent was responsible.
     fn check_missed(&self, agent: &Agent) -> Found {
         let none = Vec::new();
         let before = self.misses.get(&agent.name).unwrap_or(&none);
@@ -297,7 +306,7 @@ impl NobodyAbandoned {
             if grew && !told && !self.missed.iter().any(theirs) {
                 let name = &agent.name;
                 let what = format!(
-                    "{name} is said to have missed an offer on {} through no fault of theirs",
+                    "agent {name} was charged with a missed offer on {}, but was not at fault",
                     pause.channel
                 );
                 return fails(name, what);
@@ -319,10 +328,11 @@ mod tests {
         rule_of(made.judged_by(NobodyAbandoned::of(&made.before)))
     }
 
-    /// The tick in which the first deadline of a floor fires; one that was renewed is put back before it.
+    /// Returns the tick in which the first deadline fires, skipping ticks that only reschedule an
+    /// extended deadline.
     fn due(floor: &mut Floor) -> Made {
         loop {
-            floor.at = floor.cell.next_deadline().expect("one is set").0;
+            floor.at = floor.cell.next_deadline().expect("a deadline should be set").0;
             let made = Made::apply(floor, Command::tick());
             let put_back = |event: &Event| matches!(event, Event::DeadlinePutBack { .. });
             if !made.events.iter().all(put_back) {
@@ -331,7 +341,7 @@ mod tests {
         }
     }
 
-    /// A leader starts in the same moment, told by an event before all others.
+    /// Inserts a leader change as the first event of the entry.
     fn with_a_leader(made: &mut Made) {
         let started = Event::LeaderStarted {
             series: 1,
@@ -352,64 +362,64 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_who_was_gone_for_long_enough_may_be_abandoned() {
+    fn allows_abandonment_after_timeout() {
         let (made, _) = abandoned();
         assert_eq!(judged(&made), None);
     }
 
     #[test]
-    fn a_customer_who_is_abandoned_for_time_without_a_leader_is_seen() {
+    fn detects_abandonment_during_leaderless_time() {
         let (mut made, _) = abandoned();
         with_a_leader(&mut made);
         assert_eq!(judged(&made), Some(Rule::NobodyAbandoned));
     }
 
     #[test]
-    fn a_customer_who_was_lost_with_our_edge_has_the_longer_time() {
+    fn edge_outage_requires_longer_abandon_timeout() {
         let (mut made, ann) = abandoned();
-        let at = made.after(ann).gone.expect("ann is gone").at;
+        let at = made.after(ann).gone.expect("ann should be disconnected").at;
         made.after(ann).gone = Some(Gone {
             at,
             our_fault: true,
         });
         assert_eq!(judged(&made), Some(Rule::NobodyAbandoned));
         made.after(ann).gone = None;
-        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "who is there");
+        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "the customer is connected");
     }
 
     #[test]
-    fn an_offer_that_we_made_an_agent_miss_is_seen() {
+    fn detects_miss_caused_by_outage() {
         let (mut floor, _) = asked();
         let mut made = due(&mut floor);
-        assert_eq!(judged(&made), None, "ana looked away");
+        assert_eq!(judged(&made), None, "ana did not respond");
         made.command = Command::Tick(Tick {
             unreachable: vec![agent("ana")],
         });
         assert_eq!(
             judged(&made),
             Some(Rule::NobodyAbandoned),
-            "her edge is cut off"
+            "ana's edge is unreachable"
         );
         made.command = Command::tick();
         with_a_leader(&mut made);
-        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "a leader began");
+        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "the leader changed");
         made.events.remove(0);
         let spike = Event::SpikeChanged {
             queue: queue("sales"),
             since: Some(CellTime(0)),
         };
         made.events.insert(0, spike);
-        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "many lapse");
+        assert_eq!(judged(&made), Some(Rule::NobodyAbandoned), "many offers are expiring");
     }
 
     #[test]
-    fn an_offer_that_was_shown_late_counts_for_nobody() {
+    fn offer_shown_late_is_not_a_miss() {
         let (mut floor, ann) = asked();
         floor.at += 19_000;
         let shown = floor.offer_ref(ann);
         floor.ask(Command::OfferShown(shown)).unwrap();
         let mut made = due(&mut floor);
-        assert_eq!(judged(&made), None, "and she is not said to have missed it");
+        assert_eq!(judged(&made), None, "no miss is counted");
         made.events.push(Event::AgentChanged {
             agent: {
                 let mut ana = Agent::clone(made.after.agent(&agent("ana")).unwrap());
@@ -428,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_who_is_doubted_right_after_a_leaders_start_is_seen() {
+    fn detects_lease_expiry_right_after_leader_change() {
         let (mut floor, ..) = busy();
         floor.leader_starts(0);
         floor.at += 20_000;
@@ -445,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_is_taken_from_an_agent_too_soon_is_seen() {
+    fn detects_work_taken_before_lost_timeout() {
         let mut floor = Floor::with(|plan| {
             for queue in plan.queues.values_mut() {
                 queue.on_agent_lost = crate::plan::OnAgentLost::Hold;

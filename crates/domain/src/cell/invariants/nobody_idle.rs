@@ -1,4 +1,5 @@
-//! No free eligible agent stands beside offerable work, unless matching goes on.
+//! Invariant: routing is work-conserving. No eligible agent is available while a conversation could
+//! be offered to them, unless matching is still in progress.
 
 use super::Rule;
 use super::alike::Alike;
@@ -10,14 +11,16 @@ use crate::cell::conversation::Conversation;
 use crate::cell::state::State;
 use crate::plan::Requirement;
 
-/// Conversations of the line that one freed agent is compared with: the first ones would be served.
+/// Maximum number of waiting conversations compared with a newly available agent. Those at the head
+/// of the queue would be served first.
 const LINE_LOOK_MAX: usize = 256;
 
 #[derive(Default)]
 pub(super) struct NobodyIdle;
 
 impl Invariant for NobodyIdle {
-    /// Every pair of a waiting conversation and an agent, judged by the records and the plan in force.
+    /// Checks every pair of a waiting conversation and an agent, using the records and the active
+    /// routing configuration.
     fn whole(&self, whole: &Whole<'_>) -> Found {
         let state = whole.state;
         if state.meta.more_due {
@@ -36,7 +39,8 @@ impl Invariant for NobodyIdle {
         Ok(())
     }
 
-    /// What was touched and waits, beside every agent; agents who were touched, beside the line.
+    /// Checks affected waiting conversations against all agents, and affected agents against the
+    /// head of the queue.
     fn ends(&mut self, known: &Known, at: &At<'_>, touched: &Touched<'_>) -> Found {
         let state = at.state;
         if state.meta.more_due {
@@ -66,19 +70,19 @@ impl Invariant for NobodyIdle {
     }
 }
 
-/// Whether its queue serves nothing.
+/// Returns true if the routing configuration or a supervisor has paused the conversation's queue.
 fn is_stopped(state: &State, found: &Conversation) -> bool {
     plain::is_paused(state, state.meta.plan, found) || plain::is_stopped(state, found)
 }
 
-/// A conversation that waits, with what an agent must have for it by the plan in force.
+/// A waiting conversation with its agent requirements under the active routing configuration.
 struct Wanted<'s> {
     found: &'s Conversation,
     requires: &'s [Requirement],
 }
 
 impl<'s> Wanted<'s> {
-    /// `None` where its queue serves nothing.
+    /// Returns `None` if the conversation's queue is paused.
     fn of(state: &'s State, found: &'s Conversation) -> Option<Self> {
         let rules = plain::rules(state, state.meta.plan, found);
         let requires = plain::requires(rules, found);
@@ -86,7 +90,8 @@ impl<'s> Wanted<'s> {
     }
 }
 
-/// One of many conversations beside an agent: most of them are alike, and of those one has a look of its own.
+/// Checks one of many conversations against an agent, evaluating eligibility only once for
+/// equivalent conversations.
 fn check_alike<'s>(
     state: &'s State,
     found: &'s Conversation,
@@ -104,8 +109,11 @@ fn check_alike<'s>(
     }
 }
 
-/// Whether an agent, who holds what `held` says, would be asked for a conversation but for a pause after a decline. Hardly any
-/// pair needs to know what is held: what rules most agents out is asked first.
+/// Returns true if the agent could be offered the conversation, ignoring exclusions after a
+/// decline.
+///
+/// `held` computes the agent's current work. It is rarely called, because the conditions that rule
+/// out most agents are tested first.
 fn would_be_asked(
     state: &State,
     Wanted { found, requires }: &Wanted<'_>,
@@ -121,7 +129,7 @@ fn would_be_asked(
         && plain::resides(state, state.meta.plan, (agent, found))
 }
 
-/// A conversation beside an agent.
+/// Fails if the conversation could be offered to the agent.
 fn check_pair(
     state: &State,
     wanted: &Wanted<'_>,
@@ -133,7 +141,7 @@ fn check_pair(
         return Ok(());
     }
     let what = format!(
-        "{} waits beside {name}, who is free and may serve it",
+        "conversation {} is waiting although agent {name} is available and eligible",
         found.id
     );
     let about = About::Both(found.id, name.clone());
@@ -147,12 +155,12 @@ mod tests {
     use crate::cell::conversation::{Held, Phase, Waiting};
 
     #[test]
-    fn an_agent_who_is_free_beside_work_is_seen_unless_matching_goes_on() {
+    fn detects_idle_agent_unless_matching_is_in_progress() {
         let (floor, ann, bob) = busy();
         let mut made = Made::of(&floor);
         made.touch(bob);
         assert_eq!(made.judged(), Ok(()), "ana is busy");
-        // Ana's work is taken away and nobody looks for more.
+        // Remove Ana's work without running matching again.
         record(&mut made.before, ann).phase = Phase::Queued(Waiting {
             prefer: None,
             held: Held::OwnLine,
@@ -163,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_who_is_free_beside_work_is_seen_in_a_whole_state() {
+    fn detects_idle_agent_in_full_check() {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
         assert_eq!(whole(&NobodyIdle, &state), Ok(()));

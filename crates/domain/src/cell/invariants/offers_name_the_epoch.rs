@@ -1,4 +1,5 @@
-//! A pending offer names the owner epoch in force, and an agent who is there.
+//! Invariant: an open offer carries the current owner epoch and targets an agent with a live
+//! session.
 
 use super::Rule;
 use super::frame::{About, At, Found, Invariant, Whole, broken};
@@ -33,7 +34,7 @@ impl Invariant for OffersNameTheEpoch {
         open(is).iter().try_for_each(|offer| {
             let named = was.offers.iter().find(|(open, ..)| *open == offer.id);
             if named.is_none_or(|(.., epoch)| *epoch != is.owner_epoch) {
-                let what = format!("offer {} of {} names another epoch", offer.id, is.id);
+                let what = format!("offer {} of conversation {} does not carry the current owner epoch", offer.id, is.id);
                 let about = About::Both(is.id, offer.agent.clone());
                 return broken(Rule::OffersNameTheEpoch, about, what);
             }
@@ -45,7 +46,7 @@ impl Invariant for OffersNameTheEpoch {
     }
 }
 
-/// The open offers of a conversation.
+/// Returns the open offers of a conversation.
 fn open(found: &Conversation) -> &[Offer] {
     match &found.phase {
         Phase::Offered(offered) => &offered.to,
@@ -53,7 +54,8 @@ fn open(found: &Conversation) -> &[Offer] {
     }
 }
 
-/// Whether the login to which it is made is in force, or the one for which the agent's cell has given the slot.
+/// Returns true if the offer targets the agent's current session or, for a remote agent, the
+/// session for which the reservation was granted.
 fn is_there(state: &State, found: &Conversation, offer: &Offer) -> bool {
     if offer.id.agent_cell == state.meta.cell {
         let agent = state.agents.get(&offer.agent);
@@ -68,7 +70,7 @@ fn is_there(state: &State, found: &Conversation, offer: &Offer) -> bool {
 
 fn to_nobody(id: ConversationId, offer: &Offer) -> Found {
     let what = format!(
-        "offer {} is made to an agent who is out of reach or logged in anew",
+        "offer {} targets an agent who is unreachable or has a different session",
         offer.id
     );
     let about = About::Both(id, offer.agent.clone());
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offer_of_another_epoch_is_seen() {
+    fn detects_offer_with_stale_epoch() {
         let (floor, ann) = asked();
         let mut made = Made::of(&floor);
         made.touch(ann);
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_to_nobody_is_seen() {
+    fn detects_offer_to_absent_agent() {
         let (floor, ann) = asked();
         let mut made = Made::of(&floor);
         made.touch(ann);

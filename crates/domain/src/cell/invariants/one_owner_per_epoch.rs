@@ -1,4 +1,4 @@
-//! In one owner epoch of a conversation at most one agent owns it.
+//! Invariant: at most one agent owns a conversation in each owner epoch.
 
 use super::Rule;
 use super::frame::{At, Found, Invariant, Whole, broken};
@@ -30,7 +30,7 @@ fn check((was, epoch): (Option<&AgentId>, OwnerEpoch), is: &Conversation) -> Fou
     if owner.is_none() || owner == was || is.owner_epoch != epoch {
         return Ok(());
     }
-    let what = format!("{} has another owner in epoch {epoch}", is.id);
+    let what = format!("conversation {} changed its owner within epoch {epoch}", is.id);
     broken(Rule::OneOwnerPerEpoch, is.id, what)
 }
 
@@ -42,13 +42,13 @@ mod tests {
     use crate::cell::tests::support::agent;
 
     #[test]
-    fn another_owner_in_the_same_epoch_is_seen_and_in_the_next_one_not() {
+    fn owner_change_requires_new_epoch() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         made.touch(ann);
         assert_eq!(made.judged_by(OneOwnerPerEpoch), Ok(()));
         let Phase::Active(active) = made.after(ann).phase.clone() else {
-            panic!("ana has it")
+            panic!("ana should own the conversation")
         };
         made.after(ann).phase = Phase::Active(Active {
             agent: agent("ben"),

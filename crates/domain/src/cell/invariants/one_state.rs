@@ -1,5 +1,7 @@
-//! A conversation stands in one state and one line, has no more open offers than its queue makes at once, and one to an
-//! agent; it is counted once, and is the one open conversation of its customer.
+//! Invariant: a conversation is in exactly one state and at most one queue.
+//!
+//! It has no more open offers than its queue's simultaneous offer limit, and at most one per agent.
+//! It is counted once, and it is its customer's only open conversation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +36,8 @@ impl Invariant for OneState {
             .state
             .conversations()
             .filter(|old| after.state.conversation(old.id).is_none());
-        // What is new was counted once, what has left was counted off once.
+        // Each new conversation must increment the count once, and each removed one must decrement
+        // it once.
         let left = lost.count() as u64;
         let new = after
             .state
@@ -54,11 +57,12 @@ impl Invariant for OneState {
     }
 }
 
-/// What is offered is known and has no other offer, but those that its queue makes at once to other agents.
+/// Checks that an offered conversation exists and has no other open offers, except simultaneous
+/// offers to other agents within the queue's limit.
 fn check_offer(known: &Known, state: &State, made: &OfferMade) -> Found {
     let (offer, id) = (made.offer, made.conversation);
     let what = match known.seen(id.index) {
-        None => format!("offer {offer} is for {id}, which is unknown"),
+        None => format!("offer {offer} is for unknown conversation {id}"),
         Some(seen) => {
             let found = state.conversation(id);
             let rules = found.and_then(|found| plain::rules(state, found.pinned, found));
@@ -72,7 +76,7 @@ fn check_offer(known: &Known, state: &State, made: &OfferMade) -> Found {
                     if at_once && !again && seen.offers.len() < most {
                         return Ok(());
                     }
-                    format!("{id} got offer {offer} beside {other}")
+                    format!("conversation {id} got offer {offer} while offer {other} was open")
                 }
             }
         }
@@ -82,7 +86,7 @@ fn check_offer(known: &Known, state: &State, made: &OfferMade) -> Found {
 }
 
 fn counts_differ() -> Found {
-    let what = "the counts of conversations differ from the records";
+    let what = "the conversation counts do not match the records";
     broken(Rule::OneState, About::Cell, what)
 }
 
@@ -99,7 +103,7 @@ fn check_counts(state: &State) -> Found {
         let customer = state.customer(&conversation.account, &conversation.customer);
         let named = customer.is_some_and(|record| record.open == Some(id));
         if !named || !open.insert((conversation.account.clone(), conversation.customer.clone())) {
-            let what = format!("customer of {id} has another open conversation");
+            let what = format!("the customer of conversation {id} has another open conversation");
             return broken(Rule::OneState, id, what);
         }
     }
@@ -109,7 +113,7 @@ fn check_counts(state: &State) -> Found {
     }
 }
 
-/// The lines as the records make them.
+/// The expected contents of all queues, computed from the records.
 #[derive(Default)]
 struct Lines<'s> {
     queues: BTreeMap<&'s QueueId, Vec<LogIndex>>,
@@ -139,21 +143,21 @@ impl<'s> Lines<'s> {
     }
 }
 
-/// Where each waiting conversation belongs, by its record, against the lines.
+/// Compares the queue indexes with the queues and order that the conversation records imply.
 fn check_lines(state: &State) -> Found {
     let mut lines = Lines::of(state);
     let line =
         |keys: &BTreeSet<LineKey>| -> Vec<LogIndex> { keys.iter().map(|key| key.index).collect() };
     let differs = |line: String| {
-        let what = format!("{line} is not what waits there, in order");
+        let what = format!("{line} has the wrong contents or order");
         broken(Rule::OneState, About::Cell, what)
     };
     for (name, index) in &state.derived.queues {
         if line(&index.line) != lines.queues.remove(name).unwrap_or_default() {
-            return differs(format!("the line of {name}"));
+            return differs(format!("queue {name}"));
         }
     }
-    // What waits here for other cells stands between them.
+    // Queued requests of other cells are interleaved with local conversations.
     let guests = state.across.all_in_line(state.meta.cell);
     let guests: Vec<&InLine> = guests.map(|(_, place)| place).collect();
     for (name, index) in &state.derived.agents {
@@ -165,7 +169,7 @@ fn check_lines(state: &State) -> Found {
         if index.own_line.len() - own.len() != theirs.count()
             || line(&own) != lines.own.remove(name).unwrap_or_default()
         {
-            return differs(format!("the own line of {name}"));
+            return differs(format!("the personal queue of agent {name}"));
         }
     }
     for (_, class) in state.derived.classes.iter() {
@@ -175,19 +179,20 @@ fn check_lines(state: &State) -> Found {
             .iter()
             .filter(|place| place.only.is_none() && stands_in(state, place) == class.key);
         if class.line.len() - own.len() != theirs.count() {
-            return differs(format!("what waits for other cells as {:?}", class.key));
+            return differs(format!("the queue of remote agent requests for {:?}", class.key));
         }
         if line(&own) != lines.classes.remove(&class.key).unwrap_or_default() {
-            return differs(format!("the line of {:?}", class.key));
+            return differs(format!("the queue of routing class {:?}", class.key));
         }
     }
     match lines.queues.is_empty() && lines.own.is_empty() && lines.classes.is_empty() {
         true => Ok(()),
-        false => differs("a line that is missing".to_owned()),
+        false => differs("a queue that is missing from the index".to_owned()),
     }
 }
 
-/// The class in whose line a conversation of another cell waits, by the plan in force.
+/// Returns the routing class in which another cell's request waits, under the active routing
+/// configuration.
 fn stands_in(state: &State, place: &InLine) -> ClassKey {
     let rules = state.plan().and_then(|plan| plan.queues.get(&place.queue));
     let key = match rules {
@@ -217,7 +222,7 @@ mod tests {
     use crate::ids::CellTime;
 
     #[test]
-    fn a_second_offer_beside_an_open_one_is_seen() {
+    fn detects_second_open_offer() {
         let (floor, _) = asked();
         let offered = floor
             .last
@@ -231,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_of_what_is_unknown_is_seen() {
+    fn detects_offer_for_unknown_conversation() {
         let (floor, ann) = asked();
         let mut made = Made::of(&floor);
         made.events = floor.last.clone();
@@ -243,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_that_differ_from_the_records_are_seen() {
+    fn detects_wrong_conversation_counts() {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
         assert_eq!(whole(&OneState, &state), Ok(()));
@@ -256,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_with_two_open_conversations_is_seen() {
+    fn detects_customer_with_two_open_conversations() {
         let (floor, ann, bob) = busy();
         let mut state = floor.state().clone();
         let customer = record(&mut state, ann).customer.clone();
@@ -265,20 +270,20 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_not_what_waits_there_is_seen() {
+    fn detects_queue_index_that_differs_from_records() {
         let (mut floor, _, bob) = busy();
         floor.open("cem");
         let mut state = floor.state().clone();
         record(&mut state, bob).aged_from = CellTime(u64::MAX / 4);
         let found = whole(&OneState, &state);
-        assert_eq!(rule_of(found), Some(Rule::OneState), "another order");
+        assert_eq!(rule_of(found), Some(Rule::OneState), "wrong order");
         let mut state = floor.state().clone();
         record(&mut state, bob).quarantined = Some(LogIndex(1));
         let found = whole(&OneState, &state);
         assert_eq!(
             rule_of(found),
             Some(Rule::OneState),
-            "one that does not wait"
+            "a conversation that is not waiting"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! A younger conversation is served first only by as much as its boost is larger.
+//! Invariant: a newer conversation can overtake an older one only by the difference between their
+//! boosts.
 
 use super::Rule;
 use super::alike::Alike;
@@ -31,7 +32,8 @@ impl Invariant for OvertakesBounded {
     }
 }
 
-/// No conversation with an earlier place waits that this agent could have had.
+/// Checks that no conversation with an earlier queue position could have been offered to this
+/// agent.
 fn check(
     known: &Known,
     state: &State,
@@ -53,7 +55,7 @@ fn check(
             && alike.ask(other, || could_have(state, (agent, held), other))
         {
             let what = format!(
-                "{} was offered to {name} before {}, whose place is earlier",
+                "conversation {} was offered to agent {name} before {}, which has an earlier queue position",
                 winner.id, other.id
             );
             let about = About::Both(winner.id, name.clone());
@@ -63,7 +65,8 @@ fn check(
     Ok(())
 }
 
-/// Whether an agent who holds that much could have a waiting conversation, but for a pause after a decline.
+/// Returns true if an agent with the given work could take a waiting conversation, ignoring
+/// exclusions after a decline.
 fn could_have(state: &State, (agent, held): (&Agent, &Work), other: &Conversation) -> bool {
     let rules = plain::rules(state, other.classed_by, other);
     rules.is_some()
@@ -74,7 +77,8 @@ fn could_have(state: &State, (agent, held): (&Agent, &Work), other: &Conversatio
         && plain::is_free(state, agent, held, &other.channel)
 }
 
-/// Whether the queue serves nothing, by the plan in force or by the one whose line it still stands in.
+/// Returns true if the conversation's queue is paused by a supervisor, by the active routing
+/// configuration, or by the version under which the conversation was classified.
 fn is_paused(state: &State, found: &Conversation) -> bool {
     plain::is_stopped(state, found)
         || [state.meta.plan, found.classed_by]
@@ -91,20 +95,20 @@ mod tests {
     use crate::plan::Requirement;
 
     #[test]
-    fn an_overtake_beyond_the_boost_is_seen() {
+    fn detects_overtake_beyond_boost() {
         let mut floor = Floor::new();
         let ann = floor.open("ann");
         floor.at += 1_000;
         let bob = floor.open("bob");
         let before = floor.state().clone();
         floor.log_in("ana");
-        // Ana was asked for both, ann first: the other way round is an overtake.
+        // Ana was offered both conversations, Ann's first. The reverse order is an overtake.
         let mut events = floor.last.clone();
         let made_at = |events: &[Event], id: ConversationId| {
             let made = events.iter().position(
                 |event| matches!(event, Event::OfferMade(made) if made.conversation == id),
             );
-            made.expect("ana is asked")
+            made.expect("ana should have an offer")
         };
         let (first, second) = (made_at(&events, ann), made_at(&events, bob));
         assert!(first < second);
@@ -119,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_once_for_a_kind_of_work_is_what_each_of_it_is_told_alone() {
+    fn cached_eligibility_matches_uncached() {
         let mut floor = Floor::with(|plan| {
             let billing = plan.queues.get_mut(&queue("billing")).unwrap();
             billing.requires = vec![Requirement::Tier(1)];
@@ -146,7 +150,8 @@ mod tests {
                 told.push((name, found.id, alone));
             }
         }
-        // Ben is of another tier than billing requires, but for the one that an earlier plan let in.
+        // Ben's tier is not eligible for billing, except for the conversation that kept looser
+        // requirements from an earlier configuration.
         assert!(told.contains(&("ben", ids[6], true)), "{told:?}");
         assert!(told.contains(&("ben", ids[7], false)), "{told:?}");
         assert!(told.contains(&("ben", ids[9], true)), "{told:?}");

@@ -1,4 +1,4 @@
-//! Whoever declined is passed over for a while.
+//! Invariant: an agent who declines a conversation is excluded from it for a limited time.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::cell::event::{Event, OfferMade};
 use crate::cell::state::State;
 use crate::ids::{AgentId, CellTime, LogIndex};
 
-/// Who has declined what, and until when that holds.
+/// Tracks which agents are excluded from each conversation, and until when.
 #[derive(Default)]
 pub(super) struct PassesHold {
     until: BTreeMap<LogIndex, BTreeMap<AgentId, CellTime>>,
@@ -48,17 +48,18 @@ impl Invariant for PassesHold {
 }
 
 impl PassesHold {
-    /// Whoever has declined is not asked again before the time is over, unless by name.
+    /// Checks that an excluded agent is not offered the conversation, unless a transfer or
+    /// assignment names them.
     fn check(&self, made: &OfferMade) -> Found {
         let of_this = self.until.get(&made.conversation.index);
-        // Of very many the machine forgets the first.
+        // At the size limit, the state machine drops the oldest exclusion.
         let of_this = of_this.filter(|passes| passes.len() < PASSED_OVER_MAX);
         if made.receipt.found.is_by_name()
             || of_this.is_none_or(|passes| !passes.contains_key(&made.agent))
         {
             return Ok(());
         }
-        let what = format!("{} was offered again to {}", made.conversation, made.agent);
+        let what = format!("conversation {} was offered again to excluded agent {}", made.conversation, made.agent);
         let about = About::Both(made.conversation, made.agent.clone());
         broken(Rule::PassesHold, about, what)
     }
@@ -71,14 +72,14 @@ mod tests {
     use crate::cell::command::{Command, Decline};
     use crate::ids::ConversationId;
 
-    /// An offer to ana that she declines, and the same offer once more in one entry.
+    /// Builds an entry in which Ana declines an offer and then gets the same offer again.
     fn again() -> (Made, ConversationId) {
         let (mut floor, ann) = asked();
         let offered = floor
             .last
             .iter()
             .find(|event| matches!(event, Event::OfferMade(_)));
-        let offered = offered.expect("ana is asked").clone();
+        let offered = offered.expect("ana should have an offer").clone();
         let decline = Decline {
             request_id: floor.fresh(),
             offer: floor.offer_ref(ann),
@@ -91,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_to_whoever_has_just_declined_is_seen() {
+    fn detects_offer_to_agent_who_just_declined() {
         let (made, _) = again();
         let found = made.judged_by(PassesHold::default());
         assert_eq!(rule_of(found), Some(Rule::PassesHold));
     }
 
     #[test]
-    fn an_offer_after_the_pass_has_lapsed_holds() {
+    fn allows_offer_after_exclusion_expires() {
         let (mut made, ann) = again();
         let lapsed = Event::PassesLapsed {
             conversation: ann,

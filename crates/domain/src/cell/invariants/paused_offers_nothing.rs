@@ -1,5 +1,6 @@
-//! A queue that a supervisor has paused offers nothing, but to agents whom a transfer of owned work names; and its
-//! waiting work stands where it should, or is on its way.
+//! Invariant: a queue that a supervisor has paused makes no offers, except for direct transfers of
+//! owned conversations. Its waiting conversations are suspended from matching, or are being
+//! suspended.
 
 use super::Rule;
 use super::frame::{Found, Invariant, Whole, broken};
@@ -21,7 +22,7 @@ impl Invariant for PausedOffersNothing {
 fn check(state: &State, queue: &QueueRecord) -> Found {
     let fails = || {
         let what = format!(
-            "queue {} is paused and offers work, or its work stands in the wrong lines",
+            "queue {} made an offer while paused, or its suspended conversations do not match its pause state",
             queue.name
         );
         broken(Rule::PausedOffersNothing, &queue.name, what)
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_made_while_paused_is_seen_and_one_from_before_is_not() {
+    fn detects_offer_made_while_paused() {
         let (floor, _) = asked();
         let mut state = floor.state().clone();
         paused_at(&mut state, floor.state().now());
@@ -82,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn work_of_a_paused_queue_that_never_stood_aside_is_seen() {
+    fn detects_paused_queue_that_was_not_suspended() {
         let (floor, ..) = busy();
         let mut state = floor.state().clone();
         paused_at(&mut state, floor.state().now());
@@ -90,6 +91,6 @@ mod tests {
         let found = whole(&PausedOffersNothing, &state);
         assert_eq!(rule_of(found), Some(Rule::PausedOffersNothing));
         state.meta.more_due = true;
-        assert_eq!(whole(&PausedOffersNothing, &state), Ok(()), "on its way");
+        assert_eq!(whole(&PausedOffersNothing, &state), Ok(()), "suspension is in progress");
     }
 }

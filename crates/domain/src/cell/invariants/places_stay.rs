@@ -1,4 +1,4 @@
-//! Nothing moves a place in line back, and work never gets younger.
+//! Invariant: a conversation's queue position never moves back, and its age never decreases.
 
 use super::Rule;
 use super::frame::{At, Found, Invariant, Whole, broken};
@@ -39,17 +39,17 @@ fn check_place(was: i64, is: &Conversation) -> Found {
     if is.rank() <= was {
         return Ok(());
     }
-    let what = format!("{} lost its place in {}", is.id, is.queue);
+    let what = format!("conversation {} lost its position in queue {}", is.id, is.queue);
     broken(Rule::PlacesStay, is.id, what)
 }
 
-/// Work that was in a line or with an agent never gets younger.
+/// Checks that the age of a conversation that was waiting or owned has not decreased.
 fn check_age(was: CellTime, is: &Conversation) -> Found {
     if is.aged_from <= was {
         return Ok(());
     }
     let (id, since) = (is.id, is.aged_from.0);
-    let what = format!("{id} waits since {since} and not since {}", was.0);
+    let what = format!("the wait start of conversation {id} moved to {since} from {}", was.0);
     broken(Rule::PlacesStay, id, what)
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_that_moves_back_is_seen() {
+    fn detects_position_that_moves_back() {
         let (floor, _, bob) = busy();
         let mut made = Made::of(&floor);
         made.touch(bob);
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn owned_work_that_gets_younger_is_seen() {
+    fn detects_age_reset_of_owned_conversation() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         made.touch(ann);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_moves_on_holds() {
+    fn allows_position_that_moves_forward() {
         let (floor, _, bob) = busy();
         let mut made = Made::of(&floor);
         made.touch(bob);

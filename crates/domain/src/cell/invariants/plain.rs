@@ -1,7 +1,8 @@
-//! The rules of capacity, eligibility and order once more, by the plainest computation there is.
-//! Promise: reads stored records alone, each time from the beginning, and calls nothing that the
-//! machine decides by: a fault in a shared sum or comparison would hide itself.
-//! Not here: what is compared with it (`invariants`, the property test).
+//! A naive reference implementation of the capacity, eligibility and ordering rules.
+//!
+//! It recomputes everything from the stored records and avoids the state machine's decision code,
+//! because a bug in shared code would go undetected. The invariants and the property test compare
+//! the state machine with it.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,11 +15,13 @@ use super::super::state::State;
 use crate::ids::{AgentId, CellTime, ChannelId, LogIndex, PlanVersion};
 use crate::plan::{QueuePlan, Requirement, Residency, Strategy, Urgency};
 
-/// What an agent's conversations take: the channel and the units of each.
+/// The capacity that an agent has in use: the channel and units of each conversation.
 pub(crate) type Work = Vec<(ChannelId, u32)>;
 
-/// The work of every agent who has any: units are taken at the offer, held through wrap-up and
-/// freed on hold; those that other cells hold are taken until they are settled.
+/// Returns the capacity in use by every agent who has work.
+///
+/// Units are reserved at the offer, kept through wrap-up and freed on hold. Reservations for other
+/// cells count until they are released.
 pub(crate) fn work(state: &State) -> BTreeMap<AgentId, Work> {
     let mut all = BTreeMap::<AgentId, Work>::new();
     for conversation in state.conversations() {
@@ -45,13 +48,16 @@ pub(crate) fn work(state: &State) -> BTreeMap<AgentId, Work> {
     all
 }
 
-/// Units in use.
+/// Returns the total number of units in use.
 pub(crate) fn units(work: &Work) -> u64 {
     work.iter().map(|(_, units)| u64::from(*units)).sum()
 }
 
-/// Whether an agent has everything that is required: each skill and language at the level or above, and so on.
-/// A condition of the plan's own words is asked as the machine asks it: there is no second reading of it.
+/// Returns true if an agent meets all requirements, such as each skill and language at or above the
+/// required level.
+///
+/// Custom conditions from the routing configuration use the state machine's evaluator, because
+/// there is no second implementation.
 pub(crate) fn may_serve(agent: &Agent, requires: &[Requirement]) -> bool {
     let profile = &agent.profile;
     for requirement in requires {
@@ -74,8 +80,8 @@ pub(crate) fn may_serve(agent: &Agent, requires: &[Requirement]) -> bool {
     true
 }
 
-/// What an agent must have for a conversation by these rules: those of the last step that holds for it, or what an earlier
-/// plan asked for.
+/// Returns the agent requirements for a conversation: those carried over from an earlier routing
+/// configuration, if any, or else those of its current overflow step.
 pub(crate) fn requires<'s>(
     rules: Option<&'s QueuePlan>,
     conversation: &'s Conversation,
@@ -93,7 +99,7 @@ pub(crate) fn requires<'s>(
     last
 }
 
-/// Whether an agent would take work of some channel if there were room for it.
+/// Returns true if an agent would accept new work, regardless of capacity.
 pub(crate) fn is_ready(agent: &Agent) -> bool {
     let there = agent.session.is_some() && agent.lease == LeaseState::Alive && !agent.retired;
     let leaves_next = matches!(agent.next, Some(Intent::NotReady { .. }));
@@ -102,20 +108,21 @@ pub(crate) fn is_ready(agent: &Agent) -> bool {
     there && ready && agent.shift == Shift::On && !ramps
 }
 
-/// Free = ready, lease alive, units free, not in back-off. Whether the agent was passed over for one
-/// conversation is not asked here.
+/// Returns true if an agent is available on a channel: ready, with a live lease and free capacity,
+/// and not in backoff. Per-conversation exclusions are ignored.
 pub(crate) fn is_free(state: &State, agent: &Agent, work: &Work, channel: &ChannelId) -> bool {
-    // A pause lasts until a tick has ended it.
+    // A backoff lasts until a tick clears it.
     let pauses = agent
         .channels
         .iter()
         .any(|pause| pause.channel == *channel && (pause.not_responding || pause.until.0 != 0));
-    // How many outsourcers have is counted; `indexes_follow` compares that with the records.
+    // This uses the indexed count of outsourced work, which `indexes_consistent` checks against the
+    // records.
     let may_more = !state.is_contract_full(agent);
     is_ready(agent) && !pauses && may_more && has_room(state, agent, work, channel)
 }
 
-/// How many more conversations of a channel an agent could take, one after the other; 64 at most.
+/// Returns how many more conversations on a channel an agent could take, up to 64.
 pub(crate) fn room(state: &State, agent: &Agent, work: &Work, channel: &ChannelId) -> usize {
     let (mut held, cost) = (work.clone(), state.channel(channel).cost);
     while held.len() < work.len() + 64 && is_free(state, agent, &held, channel) {
@@ -124,12 +131,12 @@ pub(crate) fn room(state: &State, agent: &Agent, work: &Work, channel: &ChannelI
     held.len() - work.len()
 }
 
-/// Whether a conversation would end within the agent's shift.
+/// Returns true if the conversation is expected to end within the agent's shift.
 pub(crate) fn has_time(agent: &Agent, conversation: &Conversation) -> bool {
     !agent.too_long.contains(&conversation.queue)
 }
 
-/// Whether one more conversation of a channel fits beside an agent's work.
+/// Returns true if an agent has capacity for one more conversation on a channel.
 fn has_room(state: &State, agent: &Agent, work: &Work, channel: &ChannelId) -> bool {
     let plan = state.channel(channel);
     let exclusive = |name: &ChannelId| {
@@ -154,7 +161,8 @@ fn has_room(state: &State, agent: &Agent, work: &Work, channel: &ChannelId) -> b
     fits && within && alone
 }
 
-/// A queue's rules in a plan, or the last ones of a queue that the plan lacks.
+/// Returns the rules of the conversation's queue in a routing configuration version, or the queue's
+/// last rules if that version omits it.
 pub(crate) fn rules<'s>(
     state: &'s State,
     version: PlanVersion,
@@ -166,21 +174,21 @@ pub(crate) fn rules<'s>(
     known.or(last.map(|record| &*record.plan))
 }
 
-/// Whether a plan says that the conversation's queue serves nothing.
+/// Returns true if a routing configuration version pauses the conversation's queue.
 pub(crate) fn is_paused(state: &State, version: PlanVersion, conversation: &Conversation) -> bool {
     let plan = state.plan_at(version);
     let queue = plan.and_then(|plan| plan.queues.get(&conversation.queue));
     queue.is_some_and(|queue| queue.paused)
 }
 
-/// Whether a supervisor has paused the conversation's queue.
+/// Returns true if a supervisor has paused the conversation's queue.
 pub(crate) fn is_stopped(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     let steered = queue.and_then(|queue| queue.steered.as_ref());
     steered.is_some_and(|steered| steered.paused)
 }
 
-/// Whether it stands aside from the lines in which agents are found, as its queue's record has it.
+/// Returns true if the conversation is suspended from matching, according to its queue's record.
 pub(crate) fn stands_aside(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     queue
@@ -191,7 +199,8 @@ pub(crate) fn stands_aside(state: &State, conversation: &Conversation) -> bool {
         })
 }
 
-/// The place in a line: class of urgency, age with boost, log index.
+/// Returns the sort key of a conversation's queue position: priority, boosted arrival time and log
+/// index.
 pub(crate) fn place(conversation: &Conversation) -> (u8, i128, LogIndex) {
     let aged_from = i128::from(conversation.aged_from.0);
     let boost_ms = i128::from(conversation.boost_ms);
@@ -207,7 +216,7 @@ fn urgency(urgency: Urgency) -> u8 {
     }
 }
 
-/// The agent for whom alone a waiting conversation is kept.
+/// Returns the agent that a queued conversation waits for exclusively, if any.
 pub(crate) fn kept_for(conversation: &Conversation) -> Option<&AgentId> {
     match &conversation.phase {
         Phase::Queued(waiting) if waiting.held != Held::No => waiting.prefer.as_ref(),
@@ -215,7 +224,8 @@ pub(crate) fn kept_for(conversation: &Conversation) -> Option<&AgentId> {
     }
 }
 
-/// Where a plan lets a conversation be served. What it lacks keeps the bound that was noted when it came.
+/// Returns a conversation's residency restriction in a routing configuration version. If that
+/// version omits the channel account, the restriction saved at its adoption applies.
 pub(crate) fn bound<'s>(
     state: &'s State,
     version: PlanVersion,
@@ -228,7 +238,8 @@ pub(crate) fn bound<'s>(
     account.map(|account| &account.residency).or(noted)
 }
 
-/// Whether an agent sits where a plan lets the conversation be served.
+/// Returns true if a routing configuration version allows the agent's site to serve the
+/// conversation.
 pub(crate) fn resides(
     state: &State,
     version: PlanVersion,
@@ -240,18 +251,18 @@ pub(crate) fn resides(
     })
 }
 
-/// Whether it stands in a line and was not set aside.
+/// Returns true if the conversation is queued and not quarantined.
 pub(crate) fn waits(conversation: &Conversation) -> bool {
     matches!(conversation.phase, Phase::Queued(_)) && conversation.quarantined.is_none()
 }
 
-/// Who of two free agents is asked first for work of a class.
+/// Orders two available agents by which one gets the first offer in a routing class.
 pub(crate) fn order(
     class: &ClassKey,
     (one, of_one): (&Agent, &Work),
     (other, of_other): (&Agent, &Work),
 ) -> Ordering {
-    // An agent without capacity counts as full.
+    // An agent with zero capacity counts as fully loaded.
     let share = |agent: &Agent, work: &Work| match agent.profile.capacity {
         0 => (1, 1),
         capacity => (u128::from(units(work)), u128::from(capacity)),

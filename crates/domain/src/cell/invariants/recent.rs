@@ -1,6 +1,6 @@
-//! The last entries, and whom each of them touched: for whoever reads of a breach.
-//! Promise: bounded; what is remembered is words and names, never what anybody wrote.
-//! Not here: judging.
+//! A history of recent entries and the objects that they affected, used to diagnose violations.
+//!
+//! The history is bounded. It stores only event labels and IDs, never message content.
 
 use std::collections::VecDeque;
 
@@ -11,12 +11,12 @@ use crate::cell::floor::OfferOutcome;
 use crate::cell::state::State;
 use crate::ids::{AgentId, CellTime, ConversationId, LogIndex};
 
-/// Entries that are remembered: at 200 bytes each, 3 MiB.
+/// Maximum number of entries in the history. At 200 bytes each, they use 3 MiB.
 const ENTRIES_MAX: usize = 16_384;
-/// Entries that are told of one subject.
+/// Maximum number of entries reported for one subject.
 const TOLD_MAX: usize = 12;
 
-/// One entry that touched somebody.
+/// A summary of one entry that had an effect.
 struct Past {
     index: LogIndex,
     at: CellTime,
@@ -24,21 +24,21 @@ struct Past {
     touches: Vec<Touch>,
 }
 
-/// What one event did to whom.
+/// A summary of one event: its label, and the conversation and agent that it affected.
 struct Touch {
     conversation: Option<LogIndex>,
     agent: Option<AgentId>,
     word: &'static str,
 }
 
-/// The last entries of a cell.
+/// The most recent entries of a cell.
 #[derive(Default)]
 pub(super) struct Recent {
     entries: VecDeque<Past>,
 }
 
 impl Recent {
-    /// Remembers an entry.
+    /// Adds an entry to the history, unless it has no relevant events.
     pub(super) fn add(&mut self, state: &State, entry: &Entry, events: &[Event]) {
         let touches: Vec<Touch> = events.iter().filter_map(touch).collect();
         if touches.is_empty() {
@@ -55,7 +55,8 @@ impl Recent {
         });
     }
 
-    /// The last entries that touched somebody, oldest first; of the cell as a whole, the last ones.
+    /// Describes the most recent entries that affected a subject, oldest first. For a cell or a
+    /// queue, all entries are considered.
     pub(super) fn of(&self, about: &About) -> Vec<String> {
         let lines = self
             .entries
@@ -108,8 +109,8 @@ fn touch(event: &Event) -> Option<Touch> {
     };
     match event {
         Event::Opened { conversation } => of(conversation.id, None, "opened"),
-        Event::ItemAdded { conversation, .. } => of(*conversation, None, "an item"),
-        Event::RemarkAdded { conversation, .. } => of(*conversation, None, "a remark"),
+        Event::ItemAdded { conversation, .. } => of(*conversation, None, "item added"),
+        Event::RemarkAdded { conversation, .. } => of(*conversation, None, "remark added"),
         Event::PhaseChanged {
             conversation,
             phase,
@@ -119,11 +120,11 @@ fn touch(event: &Event) -> Option<Touch> {
             conversation,
             owner,
             ..
-        } => of(*conversation, owner.as_ref(), "another owner"),
+        } => of(*conversation, owner.as_ref(), "owner changed"),
         Event::Described { conversation } => of(conversation.id, None, "described"),
-        Event::QueueEntered { conversation, .. } => of(*conversation, None, "entered a queue"),
-        Event::OfferMade(made) => of(made.conversation, Some(&made.agent), "an offer made"),
-        Event::OfferShown { conversation, .. } => of(*conversation, None, "the offer shown"),
+        Event::QueueEntered { conversation, .. } => of(*conversation, None, "entered queue"),
+        Event::OfferMade(made) => of(made.conversation, Some(&made.agent), "offer made"),
+        Event::OfferShown { conversation, .. } => of(*conversation, None, "offer shown"),
         Event::OfferEnded {
             conversation,
             agent,
@@ -134,11 +135,11 @@ fn touch(event: &Event) -> Option<Touch> {
             conversation,
             passed,
             ..
-        } => of(*conversation, Some(&passed.agent), "passed over"),
+        } => of(*conversation, Some(&passed.agent), "agent excluded"),
         Event::Sealed { conversation, .. } => of(*conversation, None, "sealed"),
-        Event::PassesLapsed { conversation, .. } => of(*conversation, None, "passes lapsed"),
+        Event::PassesLapsed { conversation, .. } => of(*conversation, None, "exclusions expired"),
         Event::CustomerPresence { conversation, gone } => {
-            let word = gone.map_or("the customer came", |_| "the customer went");
+            let word = gone.map_or("customer connected", |_| "customer disconnected");
             of(*conversation, None, word)
         }
         Event::Warned {
@@ -147,8 +148,8 @@ fn touch(event: &Event) -> Option<Touch> {
             ..
         } => of(*conversation, Some(agent), "warned"),
         Event::Ended { conversation, .. } => of(*conversation, None, "ended"),
-        Event::Quarantined { conversation, .. } => of(*conversation, None, "set aside"),
-        Event::Released { conversation } => of(*conversation, None, "put back"),
+        Event::Quarantined { conversation, .. } => of(*conversation, None, "quarantined"),
+        Event::Released { conversation } => of(*conversation, None, "unquarantined"),
         Event::Decided { conversation, .. } => of(*conversation, None, "decided"),
         Event::Remembered { .. } => None,
         Event::AgentChanged { agent } => Some(Touch {
@@ -159,7 +160,7 @@ fn touch(event: &Event) -> Option<Touch> {
         Event::LeaderStarted { .. } => Some(Touch {
             conversation: None,
             agent: None,
-            word: "a leader started",
+            word: "leader started",
         }),
         _ => None,
     }
@@ -167,15 +168,15 @@ fn touch(event: &Event) -> Option<Touch> {
 
 fn offer_word(outcome: OfferOutcome) -> &'static str {
     match outcome {
-        OfferOutcome::Accepted => "the offer accepted",
-        OfferOutcome::Declined => "the offer declined",
-        OfferOutcome::Expired => "the offer lapsed",
-        OfferOutcome::Rescinded => "the offer rescinded",
-        OfferOutcome::Cancelled => "the offer cancelled",
+        OfferOutcome::Accepted => "offer accepted",
+        OfferOutcome::Declined => "offer declined",
+        OfferOutcome::Expired => "offer expired",
+        OfferOutcome::Rescinded => "offer rescinded",
+        OfferOutcome::Cancelled => "offer canceled",
     }
 }
 
-/// A command as a word.
+/// Returns a short label for a command.
 fn word(command: &Command) -> &'static str {
     match command {
         Command::LeaderStarted(_) => "leader started",
@@ -183,9 +184,9 @@ fn word(command: &Command) -> &'static str {
         Command::MatchMore => "match more",
         Command::RaiseVersion(_) => "raise version",
         Command::HoldBuckets(_) => "hold buckets",
-        Command::AdoptPlan(_) => "adopt plan",
+        Command::AdoptPlan(_) => "adopt routing configuration",
         Command::Open(_) => "open",
-        Command::Sort(_) => "sort",
+        Command::Sort(_) => "classify",
         Command::Send(_) => "send",
         Command::CustomerPresence(_) => "customer presence",
         Command::Close(_) => "close",
@@ -193,9 +194,9 @@ fn word(command: &Command) -> &'static str {
         Command::HandOff(_) => "hand off",
         Command::LogIn(_) => "log in",
         Command::LogOut(_) => "log out",
-        Command::SetIntent(_) => "set intent",
+        Command::SetIntent(_) => "set status",
         Command::SetNextStatus(_) => "set next status",
-        Command::SetGroup(_) => "set group",
+        Command::SetGroup(_) => "reassign agent",
         Command::Lease(_) => "lease",
         Command::OfferShown(_) => "offer shown",
         Command::Accept(_) => "accept",
@@ -205,22 +206,22 @@ fn word(command: &Command) -> &'static str {
         Command::Resume(_) => "resume",
         Command::Transfer(_) => "transfer",
         Command::FinishWrapUp(_) => "finish wrap-up",
-        Command::Release(_) => "release",
+        Command::Release(_) => "unquarantine",
         Command::ArchivedUpto(_) => "archived",
         Command::Checkpoint(_) => "checkpoint",
         Command::Requeue(_) => "requeue",
         Command::Assign(_) => "assign",
         Command::PauseQueue(_) => "pause queue",
         Command::ResumeQueue(_) => "resume queue",
-        Command::WidenQueue(_) => "widen queue",
+        Command::WidenQueue(_) => "overflow queue",
         Command::SetShift(_) => "set shift",
-        Command::StartClaim(_) => "start claim",
-        Command::ClaimAnswered(_) => "claim answered",
-        Command::AbandonClaim(_) => "abandon claim",
-        Command::ClaimSettled(_) => "claim settled",
+        Command::StartClaim(_) => "start remote agent request",
+        Command::ClaimAnswered(_) => "remote agent request answered",
+        Command::AbandonClaim(_) => "abandon remote agent request",
+        Command::ClaimSettled(_) => "reservation released",
         Command::Reserve(_) => "reserve",
-        Command::Settle(_) => "settle",
-        Command::AgentAway(_) => "agent away",
+        Command::Settle(_) => "release reservation",
+        Command::AgentAway(_) => "remote agent lease changed",
         Command::GiveRegion(_) => "give region",
         Command::TakeRegion(_) => "take region",
         Command::GiveAgents(_) => "give agents",
@@ -234,7 +235,7 @@ mod tests {
     use crate::cell::tests::support::*;
 
     #[test]
-    fn the_last_entries_that_touched_somebody_are_told_and_no_others() {
+    fn reports_only_entries_that_affect_the_subject() {
         let mut floor = Floor::new();
         let mut watch = Watch::begin(floor.state());
         let open = floor.open_command("ann");
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_than_twelve_are_told() {
+    fn reports_at_most_twelve_entries() {
         let mut floor = Floor::new();
         let ann = floor.open("ann");
         let mut recent = Recent::default();

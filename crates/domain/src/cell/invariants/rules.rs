@@ -1,55 +1,58 @@
-//! The rules of a cell by name, as proofs and simulations report them.
-//! Promise: a name stays; each rule has a file of its own.
-//! Not here: checking them.
+//! The names of a cell's invariants, as reported by verification and simulation.
+//!
+//! Names are stable. Each invariant is implemented in its own file.
 
 use std::fmt;
 
-/// A rule that holds in every cell at every index.
+/// An invariant that is true in every cell at every log index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// In one owner epoch of a conversation at most one agent owns it.
+    /// At most one agent owns a conversation in each owner epoch.
     OneOwnerPerEpoch,
-    /// The owner epoch of a conversation never falls.
+    /// A conversation's owner epoch never decreases.
     EpochsGrow,
-    /// A pending offer names the owner epoch in force, and an agent who is there.
+    /// An open offer carries the current owner epoch and targets an agent with a live session.
     OffersNameTheEpoch,
-    /// No entry that takes units leaves an agent with more in use than there are.
+    /// No entry that reserves capacity units takes an agent over their capacity.
     CapacityHolds,
-    /// Outsourcers get no more work than their contract allows.
+    /// Outsourced agents get no more work than their contract allows.
     ContractsHold,
-    /// A conversation stands in one state and one line, and is counted once.
+    /// A conversation is in exactly one state and at most one queue, and is counted once.
     OneState,
-    /// No free eligible agent stands beside offerable work, unless matching goes on.
+    /// No eligible agent is available while a conversation could be offered to them, unless
+    /// matching is still in progress.
     NobodyIdle,
-    /// Matching that goes on ends within the steps that the work needs.
+    /// Matching that spans several entries terminates within a bounded number of them.
     MatchingEnds,
-    /// Nothing moves a place in line back.
+    /// A conversation's queue position never moves back.
     PlacesStay,
-    /// A younger conversation is served first only by as much as its boost is larger.
+    /// A newer conversation can overtake an older one only by the difference between their boosts.
     OvertakesBounded,
-    /// A transcript has no gap, keeps what it had and counts right.
+    /// A transcript has no gaps, is append-only, and matches its counters.
     TranscriptsGapless,
-    /// A request id is answered once, and its table is bounded.
+    /// A request ID is processed once, and idempotency tables are bounded.
     AnsweredOnce,
-    /// Every deadline fires once, when it is due, or is cleared by an event that says why.
+    /// Every deadline either fires exactly once, when it is due, or is canceled by an event.
     DeadlinesFireOnce,
-    /// Cell time never runs back.
+    /// Cell time never decreases.
     TimeNeverRunsBack,
-    /// What is derived is what the records make it.
+    /// Derived indexes match the stored records.
     IndexesFollow,
-    /// A queue that a supervisor has paused offers nothing.
+    /// A queue that a supervisor has paused makes no offers.
     PausedOffersNothing,
-    /// Whoever declined is passed over for a while.
+    /// An agent who declines a conversation is excluded from it for a limited time.
     PassesHold,
-    /// No conversation is offered where its customer may not be served.
+    /// A conversation is only offered to agents at sites that its residency restriction allows.
     ServedWithin,
-    /// What was sealed never changes and leaves only for archives that have it.
+    /// A sealed conversation never changes, and is removed from the state only after it has been
+    /// archived.
     SealedStays,
-    /// What we caused counts against no customer and no agent.
+    /// A server-side outage never counts against a customer or an agent.
     NobodyAbandoned,
-    /// Every list in a record and in the cell has its bound.
+    /// Every list in a record or in the cell stays within its size limit.
     MemoryBounded,
-    /// Units of another cell's agent are taken exactly while a claim is held, and what is settled is not taken.
+    /// A remote agent's capacity is used exactly while the request for it is held, and a released
+    /// reservation uses none.
     ClaimsSettle,
 }
 
@@ -57,29 +60,29 @@ impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::OneOwnerPerEpoch => "one owner per owner epoch",
-            Self::EpochsGrow => "owner epochs only grow",
-            Self::OffersNameTheEpoch => "a pending offer names the owner epoch in force",
-            Self::CapacityHolds => "units in use are within the capacity",
+            Self::EpochsGrow => "owner epochs never decrease",
+            Self::OffersNameTheEpoch => "an open offer carries the current owner epoch",
+            Self::CapacityHolds => "agents never exceed their capacity",
             Self::ContractsHold => {
-                "outsourcers have no more conversations than their contract allows"
+                "outsourced agents stay within their contract limit"
             }
-            Self::OneState => "a conversation is in exactly one state and line",
-            Self::NobodyIdle => "no free eligible agent beside offerable work",
-            Self::MatchingEnds => "matching ends in as many steps as it needs",
-            Self::PlacesStay => "no place in line moves back",
-            Self::OvertakesBounded => "overtakes are within the bound",
-            Self::TranscriptsGapless => "transcripts have no gap",
+            Self::OneState => "a conversation is in exactly one state and queue",
+            Self::NobodyIdle => "no eligible agent is idle while work is waiting",
+            Self::MatchingEnds => "matching terminates in a bounded number of steps",
+            Self::PlacesStay => "queue positions never move back",
+            Self::OvertakesBounded => "overtaking is bounded by the boost",
+            Self::TranscriptsGapless => "transcripts have no gaps",
             Self::AnsweredOnce => "a request id is answered once",
             Self::DeadlinesFireOnce => "every deadline fires once",
-            Self::TimeNeverRunsBack => "cell time never runs back",
-            Self::IndexesFollow => "indexes follow the records",
-            Self::PausedOffersNothing => "a paused queue offers nothing",
-            Self::PassesHold => "whoever declined is passed over for a while",
-            Self::ServedWithin => "customers are served where they may be",
-            Self::SealedStays => "a sealed conversation never changes and leaves whole",
-            Self::NobodyAbandoned => "nobody is abandoned for our outage",
+            Self::TimeNeverRunsBack => "cell time never decreases",
+            Self::IndexesFollow => "indexes match the records",
+            Self::PausedOffersNothing => "a paused queue makes no offers",
+            Self::PassesHold => "an agent who declined is temporarily excluded",
+            Self::ServedWithin => "offers respect residency restrictions",
+            Self::SealedStays => "a sealed conversation is immutable and removed only after archiving",
+            Self::NobodyAbandoned => "outages never count against customers or agents",
             Self::MemoryBounded => "memory is bounded",
-            Self::ClaimsSettle => "every claim settles",
+            Self::ClaimsSettle => "every remote agent request is released",
         })
     }
 }

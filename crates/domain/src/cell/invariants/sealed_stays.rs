@@ -1,4 +1,5 @@
-//! What was sealed never changes and leaves only for archives that have it.
+//! Invariant: a sealed conversation never changes, and is removed from the state only after it has
+//! been archived.
 
 use super::Rule;
 use super::frame::{About, Found, Invariant, Whole, broken};
@@ -10,7 +11,8 @@ use crate::ids::LogIndex;
 pub(super) struct SealedStays;
 
 impl Invariant for SealedStays {
-    /// What is remembered of the archives: ranges without gap or overlap, and nothing of them still here.
+    /// Checks that the archived ranges have no gaps or overlaps, and that none of their
+    /// conversations is still in the state.
     fn whole(&self, whole: &Whole<'_>) -> Found {
         let archive = &whole.state.meta.archive;
         let joined = archive
@@ -23,7 +25,7 @@ impl Invariant for SealedStays {
         if joined && ends && left_behind.is_empty() {
             return Ok(());
         }
-        let what = "the ranges that have left for the archives do not add up";
+        let what = "the archived ranges are not contiguous, or an archived conversation is still in the state";
         broken(Rule::SealedStays, About::Cell, what)
     }
 
@@ -33,7 +35,7 @@ impl Invariant for SealedStays {
                 |what: &str| broken(Rule::SealedStays, old.id, format!("{} {what}", old.id));
             match after.state.conversation(old.id) {
                 None if has_left(old, after.state) => Ok(()),
-                None => fails("is gone and no archive has it"),
+                None => fails("was removed without being archived"),
                 Some(new) if old.is_sealed() && new != old => {
                     fails("changed after it was sealed for the archive")
                 }
@@ -43,7 +45,7 @@ impl Invariant for SealedStays {
     }
 }
 
-/// Whether a conversation left the state as it may: sealed, and by an entry that the archives hold.
+/// Returns true if a removed conversation was sealed at an index within the archived range.
 fn has_left(old: &Conversation, after: &State) -> bool {
     let Phase::Closed(closed) = &old.phase else {
         return false;
@@ -61,7 +63,7 @@ mod tests {
     use crate::cell::tests::support::*;
     use crate::ids::ConversationId;
 
-    /// A floor on which the conversation of ann has ended and was sealed.
+    /// Builds a test cell in which Ann's conversation has ended and been sealed.
     fn sealed() -> (Floor, ConversationId) {
         let mut floor = Floor::new();
         let ann = floor.open("ann");
@@ -72,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_for_an_archive_holds() {
+    fn allows_removal_after_archiving() {
         let (mut floor, _) = sealed();
         let command = Command::ArchivedUpto(floor.archived_command());
         let made = Made::apply(&mut floor, command);
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_for_no_archive_is_seen() {
+    fn detects_removal_without_archiving() {
         let (floor, ann) = sealed();
         let mut after = floor.state().clone();
         after.conversations.remove(&ann.index);
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_record_that_changes_is_seen() {
+    fn detects_change_to_sealed_conversation() {
         let (floor, ann) = sealed();
         let mut after = floor.state().clone();
         record(&mut after, ann).handled_ms += 1;
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_left_something_behind_is_seen() {
+    fn detects_archived_conversation_left_in_state() {
         let (mut floor, _) = sealed();
         let command = Command::ArchivedUpto(floor.archived_command());
         let before = floor.state().clone();

@@ -1,4 +1,5 @@
-//! No conversation is offered where its customer may not be served.
+//! Invariant: a conversation is only offered to agents at sites that its residency restriction
+//! allows.
 
 use super::Rule;
 use super::frame::{About, At, Found, Invariant, broken};
@@ -10,7 +11,8 @@ use crate::cell::event::Event;
 pub(super) struct ServedWithin;
 
 impl Invariant for ServedWithin {
-    /// By the plan in force, or by the one in whose line it still stood.
+    /// Accepts an offer that is allowed by the active routing configuration or by the version under
+    /// which the conversation was classified.
     fn event(&mut self, _: &Known, at: &At<'_>, event: &Event) -> Found {
         let Event::OfferMade(made) = event else {
             return Ok(());
@@ -28,7 +30,7 @@ impl Invariant for ServedWithin {
             return Ok(());
         }
         let what = format!(
-            "{} was offered to {}, who sits where its customer may not be served",
+            "conversation {} was offered to agent {}, whose site violates its residency restriction",
             found.id, made.agent
         );
         broken(
@@ -47,7 +49,7 @@ mod tests {
     use crate::plan::Residency;
 
     #[test]
-    fn an_offer_outside_of_the_residency_is_seen() {
+    fn detects_offer_that_violates_residency() {
         let mut floor = Floor::new();
         floor.open("ann");
         floor.log_in("ana");

@@ -1,4 +1,4 @@
-//! Cell time never runs back.
+//! Invariant: cell time never decreases.
 
 use super::Rule;
 use super::frame::{About, At, Found, Invariant, Whole, broken};
@@ -21,7 +21,7 @@ fn check(was: u64, is: u64) -> Found {
     if is >= was {
         return Ok(());
     }
-    let what = format!("cell time ran from {was} to {is}");
+    let what = format!("cell time decreased from {was} to {is}");
     broken(Rule::TimeNeverRunsBack, About::Cell, what)
 }
 
@@ -32,7 +32,7 @@ mod tests {
     use crate::ids::CellTime;
 
     #[test]
-    fn time_that_goes_on_or_stands_holds() {
+    fn allows_equal_or_later_time() {
         let (floor, ..) = busy();
         let mut made = Made::of(&floor);
         assert_eq!(made.judged(), Ok(()));
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_runs_back_is_seen() {
+    fn detects_decreasing_time() {
         let (floor, ..) = busy();
         let mut made = Made::of(&floor);
         made.after.meta.now = CellTime(1);

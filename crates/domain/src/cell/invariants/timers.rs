@@ -1,6 +1,7 @@
-//! Every timer that a conversation has set, by its record.
-//! Promise: each of them, not only the first; computed beside the machine's own index and never from it.
-//! Not here: what must become of them (`deadlines_fire_once`).
+//! Computes all timers of a conversation from its record.
+//!
+//! The state machine's deadline index holds only the earliest timer. This module computes all of
+//! them, independently of that index. `deadlines_fire_once` checks that they fire.
 
 use super::leaders::Leaders;
 use super::plain;
@@ -13,7 +14,7 @@ use crate::cell::state::State;
 use crate::ids::CellTime;
 use crate::plan::{OnAgentLost, Timers, WrapUpMode};
 
-/// A timer that is set: which, since when, and when it is due.
+/// A running timer, with its start time and due time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Armed {
     pub(super) timer: Timer,
@@ -22,20 +23,20 @@ pub(super) struct Armed {
 }
 
 impl Armed {
-    /// Whether both are the same timer, set at the same moment.
+    /// Returns true if both timers have the same kind and start time.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.timer == other.timer && self.since == other.since
     }
 }
 
-/// The timers of one conversation, being collected.
+/// Collects the timers of one conversation.
 struct Collected<'l> {
     leaders: &'l Leaders,
     all: Vec<Armed>,
 }
 
 impl Collected<'_> {
-    /// One that leaders' starts renew.
+    /// Adds a timer that leader changes extend.
     fn renewed(&mut self, timer: Timer, since: CellTime, period_ms: u64) {
         let due = self.leaders.due(since, period_ms);
         self.all.push(Armed { timer, since, due });
@@ -47,7 +48,7 @@ impl Collected<'_> {
     }
 }
 
-/// All timers that a conversation has set.
+/// Returns all running timers of a conversation.
 pub(super) fn armed(state: &State, leaders: &Leaders, found: &Conversation) -> Vec<Armed> {
     let all = Vec::new();
     let mut timers = Collected { leaders, all };
@@ -111,7 +112,7 @@ pub(super) fn armed(state: &State, leaders: &Leaders, found: &Conversation) -> V
     timers.all
 }
 
-/// When the last answer was given that a copy of the same request may ask for again.
+/// Returns the time of the newest idempotency record that a retry could still need.
 fn last_answer(state: &State, found: &Conversation) -> CellTime {
     let customer = state.customer(&found.account, &found.customer);
     let last = customer.filter(|customer| customer.last == Some(found.id));
@@ -122,7 +123,8 @@ fn last_answer(state: &State, found: &Conversation) -> CellTime {
 
 fn of_active(owner: Option<&Agent>, periods: &Timers, active: &Active, timers: &mut Collected<'_>) {
     if !active.replied {
-        // What was spent before the last hold counts, unless a leader has given every period again since.
+        // Time spent before the last hold counts, unless a leader change has fully restarted the
+        // timeouts since.
         let spent_ms = match timers.leaders.full_since > active.since {
             true => 0,
             false => active.first_reply_spent_ms,
@@ -143,14 +145,15 @@ fn of_active(owner: Option<&Agent>, periods: &Timers, active: &Active, timers: &
     of_lost(owner.filter(|_| !active.lost_handled), periods, timers);
 }
 
-/// What a queue gives an agent who is lost before the work goes to others.
+/// Adds the queue's lost-agent timer if the agent is lost.
 fn of_lost(agent: Option<&Agent>, periods: &Timers, timers: &mut Collected<'_>) {
     if let Some(lost) = agent.filter(|agent| agent.lease == LeaseState::Lost) {
         timers.renewed(Timer::OwnerLost, lost.silent_since, periods.agent_lost_ms);
     }
 }
 
-/// Since when a waiting customer is gone, and how long that may last.
+/// Returns the start and length in milliseconds of a waiting customer's abandon timeout, if it is
+/// running.
 pub(super) fn gone(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
     if !matches!(
         found.phase,
@@ -161,7 +164,8 @@ pub(super) fn gone(state: &State, found: &Conversation) -> Option<(CellTime, u64
     gone_for(state, found)
 }
 
-/// The same for a customer who may have waited until now.
+/// Returns the start and length in milliseconds of the abandon timeout, regardless of the
+/// conversation's phase.
 pub(super) fn gone_for(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
     let plan = state.plan_at(found.pinned);
     let pinned = plan.and_then(|plan| plan.channels.get(&found.channel));
@@ -182,7 +186,7 @@ mod tests {
     use crate::cell::deadlines::first_due;
 
     #[test]
-    fn the_first_of_them_is_what_the_machine_waits_for() {
+    fn earliest_timer_matches_state_machine_deadline() {
         let (mut floor, ann, bob) = busy();
         floor.gone(bob, false);
         let state = floor.state();

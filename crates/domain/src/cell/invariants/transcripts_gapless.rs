@@ -1,4 +1,4 @@
-//! A transcript has no gap, keeps what it had and counts right.
+//! Invariant: a transcript has no gaps, is append-only, and matches its counters.
 
 use super::Rule;
 use super::frame::{At, Found, Invariant, Whole, broken};
@@ -44,7 +44,7 @@ impl Invariant for TranscriptsGapless {
 }
 
 fn does_not(id: ConversationId) -> Found {
-    let what = format!("transcript of {id} does not add up");
+    let what = format!("the transcript of conversation {id} has a gap, lost items or does not match its counters");
     broken(Rule::TranscriptsGapless, id, what)
 }
 
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transcript_that_grows_holds() {
+    fn allows_appending_to_transcript() {
         let (mut floor, ann, _) = busy();
         let before = floor.state().clone();
         floor.agent_says(ann, "hello");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transcript_that_loses_or_jumps_is_seen() {
+    fn detects_lost_or_out_of_sequence_items() {
         let (floor, ann, _) = busy();
         let mut made = Made::of(&floor);
         made.touch(ann);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_that_do_not_fit_the_items_are_seen() {
+    fn detects_counters_that_differ_from_items() {
         let (floor, ann, _) = busy();
         let mut state = floor.state().clone();
         record(&mut state, ann).messages += 1;

@@ -1,7 +1,8 @@
-//! The entries of one cell being watched, in log order: every rule asked after each for what it touched.
-//! Promise: the work of one entry is bounded by what it touched, not by the state; the first rule that does not hold
-//! is named.
-//! Not here: the rules (a file each), what holds in a whole state (`check_invariants`).
+//! Checks a cell's invariants incrementally after each log entry.
+//!
+//! The cost of checking an entry depends on what it affected, not on the size of the state. The
+//! first violation is reported. Each invariant has its own file, and `check_invariants` checks a
+//! full state.
 
 use super::frame::{About, At, Found, Invariant, Touched};
 use super::known::Known;
@@ -11,7 +12,7 @@ use crate::cell::Applied;
 use crate::cell::command::Entry;
 use crate::cell::state::State;
 
-/// The entries of one cell being watched, in log order.
+/// Checks the invariants of one cell after each entry. Entries must be passed in log order.
 pub struct Watch {
     known: Known,
     rules: Vec<Box<dyn Invariant>>,
@@ -19,7 +20,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Watches from this state on.
+    /// Creates a checker that starts from the given state.
     pub fn begin(state: &State) -> Self {
         Self {
             known: Known::of(state),
@@ -31,7 +32,7 @@ impl Watch {
     /// Checks one applied entry.
     ///
     /// # Errors
-    /// Names the first rule that does not hold, and what was seen.
+    /// Returns the first violation, with a description of what was observed.
     pub fn check(
         &mut self,
         state: &State,
@@ -60,7 +61,8 @@ impl Watch {
         self.each(|rule, known| rule.ends(known, &at, &touched))
     }
 
-    /// The last entries that touched somebody, oldest first, a line each.
+    /// Describes the most recent entries that affected a subject, oldest first, with one string per
+    /// entry.
     pub fn recent(&self, about: &About) -> Vec<String> {
         self.recent.of(about)
     }
@@ -72,7 +74,7 @@ impl Watch {
             .try_for_each(|rule| ask(rule.as_mut(), known))
     }
 
-    /// Forgets conversations that are no longer in the state.
+    /// Drops tracking data for conversations that are no longer in the state.
     pub fn prune(&mut self, state: &State) {
         self.known.prune(state);
         self.rules.iter_mut().for_each(|rule| rule.prune(state));

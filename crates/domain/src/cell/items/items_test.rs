@@ -1,4 +1,4 @@
-//! Packed transcripts: what is put in comes back, whatever it is.
+//! Tests that packed transcripts round-trip any item.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::cell::transcript::{
 use crate::ids::*;
 
 fn name<T: std::str::FromStr<Err = IdError>>(text: &str) -> T {
-    text.parse().expect("a name")
+    text.parse().expect("the name is valid")
 }
 
-/// A name of a few that repeat, or one that does not.
+/// Generates either one of a few repeated names or a random name.
 fn names() -> impl Strategy<Value = String> {
     prop_oneof![
         Just("ana".to_owned()),
@@ -36,7 +36,7 @@ fn numbers() -> impl Strategy<Value = u64> {
 fn ids() -> impl Strategy<Value = RequestId> {
     prop_oneof![
         any::<[u8; 16]>().prop_map(RequestId::from_uuid),
-        "[!-~]{1,36}".prop_map(|text| RequestId::new(&text).expect("an id")),
+        "[!-~]{1,36}".prop_map(|text| RequestId::new(&text).expect("the ID is valid")),
     ]
 }
 
@@ -78,7 +78,7 @@ fn messages() -> impl Strategy<Value = ItemKind> {
     )
 }
 
-/// Every kind of item that is no message, with every reason that one may have.
+/// Generates every kind of item other than a message, with every possible reason.
 fn events() -> impl Strategy<Value = ItemKind> {
     let requeue = proptest::sample::select(vec![
         RequeueReason::AgentLost,
@@ -137,7 +137,7 @@ fn items() -> impl Strategy<Value = Item> {
 
 proptest! {
     #[test]
-    fn what_is_put_in_comes_back_in_order_and_from_every_place(
+    fn items_round_trip_in_order_and_by_index(
         all in proptest::collection::vec(items(), 0..80),
     ) {
         let packed: Items = all.iter().cloned().collect();
@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn a_transcript_begins_with_what_it_was_and_with_nothing_else(
+    fn starts_with_matches_only_true_prefixes(
         all in proptest::collection::vec(items(), 1..60),
         cut in 0_usize..60,
     ) {
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_wrong_give_nothing_or_another_item_and_never_a_panic(
+    fn unpacking_corrupted_bytes_never_panics(
         item in items(),
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
         cut in any::<prop::sample::Index>(),
@@ -205,12 +205,12 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_no_item_and_never_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn unpacking_random_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = pack::unpack(&bytes, &Common::default());
     }
 }
 
-/// Too long to be written out in each item.
+/// A name that is too long to be stored inline in each item.
 const LONG_NAME: &str = "anastasia.of-the-second-floor@example.org";
 
 fn said(sequence: u64, text: &str) -> Item {
@@ -232,7 +232,7 @@ fn said(sequence: u64, text: &str) -> Item {
 }
 
 #[test]
-fn a_message_takes_its_text_its_id_and_thirty_bytes() {
+fn message_overhead_is_at_most_thirty_bytes() {
     let mut items = Items::default();
     items.push(&said(1, "x"));
     items.push(&said(2, &"x".repeat(100)));
@@ -241,7 +241,7 @@ fn a_message_takes_its_text_its_id_and_thirty_bytes() {
 }
 
 #[test]
-fn a_long_text_comes_back_too() {
+fn long_text_round_trips() {
     for length in [255, 256, 257, 65_536] {
         let item = said(1, &"x".repeat(length));
         let items: Items = [item.clone()].into_iter().collect();
@@ -250,7 +250,7 @@ fn a_long_text_comes_back_too() {
 }
 
 #[test]
-fn long_names_that_repeat_are_kept_once() {
+fn repeated_long_names_are_stored_once() {
     let mut items = Items::default();
     (1..=50).for_each(|n| items.push(&said(n, "hello")));
     let mut kept = 0;
@@ -259,7 +259,7 @@ fn long_names_that_repeat_are_kept_once() {
         None
     });
     assert_eq!(kept, 2);
-    // As many names as messages come back all the same.
+    // Items still round-trip when every message has a different name.
     let mut all: Vec<Item> = (1..=300).map(|n| said(n, "hello")).collect();
     for (n, item) in all.iter_mut().enumerate() {
         if let ItemKind::Message(message) = &mut item.kind {
@@ -271,7 +271,7 @@ fn long_names_that_repeat_are_kept_once() {
 }
 
 #[test]
-fn a_copy_shares_every_item() {
+fn clone_shares_every_item() {
     let items: Items = (1..=100).map(|n| said(n, "hello")).collect();
     let copy = items.clone();
     let mut pairs = items.packed.iter().zip(&copy.packed);
@@ -279,14 +279,14 @@ fn a_copy_shares_every_item() {
 }
 
 #[test]
-fn only_equal_texts_are_shared() {
+fn only_equal_strings_are_interned() {
     let mut items: Items = [said(1, "hello")].into_iter().collect();
     let before = items.clone();
     items.share(|_| Some(Arc::from("zoe")));
     assert!(items == before);
     let same: Arc<str> = Arc::from(LONG_NAME);
     items.share(|_| Some(same.clone()));
-    let item = items.last().expect("it was put in");
+    let item = items.last().expect("the transcript has one item");
     let Some(Author::Agent(agent)) = item.message().map(|message| &message.author) else {
         panic!("{item:?}")
     };
@@ -294,7 +294,7 @@ fn only_equal_texts_are_shared() {
 }
 
 #[test]
-fn a_transcript_never_prints_what_somebody_wrote() {
+fn debug_output_omits_message_text() {
     let items: Items = [said(1, "secret")].into_iter().collect();
     let shown = format!("{items:?}");
     assert!(

@@ -1,10 +1,13 @@
-//! The packed form of one item: how it lies in memory, never on a disk or a wire.
-//! Promise: what was packed comes back equal; bytes that are wrong give nothing, and never a panic.
-//! Not here: where packed items are kept (`items`), the stored form (`wire`).
+//! The packed in-memory encoding of one transcript item. It is never written to disk or sent over
+//! the network.
 //!
-//! An item is a head, that is the kind with four flags, then sequence, times and what the kind says. Numbers are
-//! varints of seven bits a byte. Texts of the floor plan and long names are kept in a table of the transcript and
-//! named by their place. What somebody wrote comes last.
+//! An item starts with one byte that holds the kind and four flags, followed by the sequence
+//! number, the timestamps and the kind-specific fields. Numbers are varints with seven bits per
+//! byte. Texts from the routing configuration and long names are stored in a per-transcript string
+//! table and referenced by index. User-written text comes last.
+//!
+//! Packing round-trips exactly, and unpacking invalid bytes never panics. `items` stores the packed
+//! items, and the `codec` crate defines the persistent format.
 
 use std::sync::Arc;
 
@@ -17,19 +20,21 @@ use crate::ids::{
     Sequence, StaffId,
 };
 
-/// A table entry is looked for among so many of the latest: a transcript has few names, and a client
-/// that gives itself another with each message must not make each message dearer.
+/// Number of most recent string table entries that a lookup searches. A transcript has few names,
+/// and the limit keeps a client that changes its name with every message from making each message
+/// more expensive.
 const LOOKED_THROUGH_MAX: usize = 16;
 
-/// A name of up to so many bytes is written out: it takes little more than its place in the table
-/// would, and nothing but the open block is touched to write it.
+/// Names up to this many bytes are stored inline. They take little more space than a table index,
+/// and writing them touches only the item's own buffer.
 const NAME_WRITTEN_MAX: usize = 24;
 
-/// Room for the longest head, a message's: kind and author 1 each, an id of up to 37, a key of up to 5,
-/// two names of up to 25 and five more numbers of up to 10 make 144.
+/// Size of the longest header, which is a message's: 1 byte each for kind and author, up to 37 for
+/// the ID, 5 for the key, 25 for each of two names and 10 for each of five more numbers.
 const HEAD_BYTES: usize = 144;
 
-/// A text up to so many bytes is put behind the head before both are stored: most messages.
+/// Text up to this many bytes is appended to the header on the stack before allocating. This covers
+/// most messages.
 const TAIL_BYTES: usize = 256;
 
 const KIND: u8 = 0x0f;
@@ -43,26 +48,28 @@ const TO_AGENT: u8 = 6;
 const CONTINUED: u8 = 7;
 const NOTICE: u8 = 8;
 const CLOSED: u8 = 9;
-/// The message's id is a UUID.
+/// Flag: the message ID is a UUID.
 const BY_UUID: u8 = 0x10;
-/// The message says which client made it.
+/// Flag: the message identifies the client device that sent it.
 const WITH_INSTANCE: u8 = 0x20;
-/// A reason was given to close.
+/// Flag: the closing item has a reason.
 const WITH_REASON: u8 = 0x10;
 
-/// What the items of a transcript have in common.
+/// The data shared by all packed items of a transcript: base timestamps and the string table.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct Common {
-    /// When the first item was stored: times are written as what has gone by since then.
+    /// The time of the first item. Item times are encoded as offsets from it.
     began: CellTime,
-    /// How far the wall clock was ahead of cell time then: it hardly moves, and takes a byte.
+    /// The offset of the wall clock from cell time at the first item. It barely changes, so each
+    /// item's wall clock usually takes one byte.
     wall_ahead_ms: u64,
-    /// Texts that the items name: each is kept once, and is often the plan's own.
+    /// The string table. Each string is stored once, and is often shared with the routing
+    /// configuration.
     texts: Vec<Arc<str>>,
 }
 
 impl Common {
-    /// What is known before the first item is packed.
+    /// Creates the context for a transcript that starts with `item`.
     pub(super) fn of_first(item: &Item) -> Self {
         Self {
             began: item.at,
@@ -71,7 +78,7 @@ impl Common {
         }
     }
 
-    /// The place of a text, which is added if it is not there.
+    /// Returns the table index of a string, adding the string if it is not found.
     fn place(&mut self, text: &Arc<str>) -> u64 {
         let latest = self.texts.iter().enumerate().rev();
         let mut latest = latest.take(LOOKED_THROUGH_MAX);
@@ -79,7 +86,8 @@ impl Common {
             return place as u64;
         }
         if self.texts.len() == self.texts.capacity() && self.texts.len() < LOOKED_THROUGH_MAX {
-            // Most transcripts name two or three: doubling would leave half of each table empty.
+            // Most transcripts have two or three strings, so doubling would waste half of each
+            // table.
             self.texts.reserve_exact(1);
         }
         self.texts.push(text.clone());
@@ -90,7 +98,7 @@ impl Common {
         self.texts.get(usize::try_from(place).ok()?).cloned()
     }
 
-    /// Whether the items that had those in common can be the first ones of these.
+    /// Returns true if items packed with the context `prefix` are also valid under this context.
     pub(super) fn begin_with(&self, those: &Self) -> bool {
         self.began == those.began
             && self.wall_ahead_ms == those.wall_ahead_ms
@@ -110,7 +118,7 @@ impl Common {
     }
 }
 
-/// Packs an item; what it names is entered in the table.
+/// Packs an item, adding any strings that it references to the table.
 pub(super) fn pack(item: &Item, common: &mut Common) -> Arc<[u8]> {
     let mut head = Head::new();
     head.byte(kind_byte(&item.kind));
@@ -151,7 +159,7 @@ pub(super) fn pack(item: &Item, common: &mut Common) -> Arc<[u8]> {
     head.with(tail)
 }
 
-/// The item that these bytes are; `None` where they are none.
+/// Unpacks an item. Returns `None` if the bytes are not a valid item.
 pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
     let mut reader = Reader(packed);
     let first = reader.byte()?;
@@ -201,7 +209,7 @@ pub(super) fn unpack(packed: &[u8], common: &Common) -> Option<Item> {
     })
 }
 
-/// An item's bytes on the stack, what somebody wrote included if it is short.
+/// A stack buffer for an item's header, and for its text if that is short.
 struct Head {
     bytes: [u8; HEAD_BYTES + TAIL_BYTES],
     length: usize,
@@ -215,7 +223,7 @@ impl Head {
         }
     }
 
-    /// These bytes and what somebody wrote, in an allocation of their own.
+    /// Returns the header followed by `tail` in a new allocation.
     fn with(mut self, tail: &[u8]) -> Arc<[u8]> {
         if tail.len() <= TAIL_BYTES {
             self.slice(tail);
@@ -242,7 +250,7 @@ impl Head {
         self.byte(number as u8);
     }
 
-    /// A number that is near another: what lies between, with its sign in the lowest bit.
+    /// Writes the zigzag-encoded difference between `number` and `near`.
     fn difference(&mut self, number: u64, near: u64) {
         let ahead = number.wrapping_sub(near) as i64;
         self.number(((ahead << 1) ^ (ahead >> 63)) as u64);
@@ -293,7 +301,7 @@ impl Head {
     }
 }
 
-/// Bytes that are read from the front.
+/// A cursor that reads packed bytes from the front.
 struct Reader<'b>(&'b [u8]);
 
 impl<'b> Reader<'b> {

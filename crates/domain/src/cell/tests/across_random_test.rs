@@ -1,4 +1,5 @@
-//! Random interleavings of two cells: messages lost, doubled, late; leaders, agents and customers who come and go.
+//! Property tests for two cells under random interleavings: lost, duplicated and delayed messages,
+//! leader changes, and agents and customers who arrive and leave.
 
 use proptest::prelude::any;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -14,13 +15,14 @@ use crate::ids::*;
 
 const CASES: u32 = 120;
 const AGENTS: [&str; 2] = ["ana", "ben"];
-/// Messages under way at most; the oldest is lost.
+/// Maximum number of in-flight messages. The oldest are dropped beyond this.
 const UNDER_WAY_MAX: usize = 40;
 
 pub(super) struct Run {
     pub(super) pair: Pair,
     pub(super) under_way: Vec<Message>,
-    /// Held claims, settled claims, and claims that came to nothing, so that a run in which nothing happens fails.
+    /// The number of requests that hold a reservation, summed over all steps. Tests assert on it to
+    /// reject runs in which nothing happened.
     held: usize,
 }
 
@@ -52,7 +54,8 @@ impl Run {
                 self.pair.west.wait_ms(ms);
             }
             22 => {
-                // Nothing that happened before is of the same moment.
+                // Advance the clock so that no earlier entry shares its timestamp with the leader
+                // change.
                 let floor = match a % 2 {
                     0 => &mut self.pair.east,
                     _ => &mut self.pair.west,
@@ -79,14 +82,15 @@ impl Run {
         let waiting = east.conversations().filter(|found| east.may_claim(found));
         let waiting: Vec<ConversationId> = waiting.map(|found| found.id).collect();
         if let Some(id) = waiting.get(usize::from(a) % waiting.len().max(1)) {
-            // Whoever waits there already may still be claimed for somebody who is free.
+            // A conversation that is already queued in the other cell can still request an idle
+            // agent.
             let waits_there = east.is_in_line_elsewhere(self.pair.east.conversation(*id));
             let in_line = a >= 128 && !waits_there;
             self.pair.claim_or_wait(*id, in_line).unwrap();
         }
     }
 
-    /// Some of what is due is sent, by a leader who may have been followed by another.
+    /// Sends a random subset of the pending messages, as a leader might before it is replaced.
     fn say(&mut self, a: u8, b: u8) {
         let due = self.pair.due();
         let some = due.into_iter().enumerate();
@@ -97,7 +101,7 @@ impl Run {
         self.under_way.drain(..surplus);
     }
 
-    /// One of what is under way arrives; every fourth time it is still under way, too.
+    /// Delivers one in-flight message. One time in four, a duplicate stays in flight.
     fn arrive(&mut self, a: u8, b: u8) {
         if self.under_way.is_empty() {
             return;
@@ -128,7 +132,8 @@ impl Run {
         }
     }
 
-    /// Somebody acts on a conversation of the east, or with a late word of an agent who no longer has it.
+    /// Performs a random customer, agent or supervisor action on an open conversation in the east
+    /// cell.
     fn act(&mut self, a: u8, b: u8) {
         let east = &mut self.pair.east;
         let live = east.state().conversations();
@@ -140,7 +145,7 @@ impl Run {
             return;
         };
         match (east.phase(id).clone(), b % 8) {
-            // A supervisor takes it from whoever has it or is asked, at whichever step.
+            // A supervisor requeues the conversation, whatever its phase.
             _ if b >= 232 => drop(east.requeue(id)),
             (Phase::Offered(_), 0) => drop(east.decline(id)),
             (Phase::Offered(_), 1..=5) => {
@@ -187,7 +192,8 @@ impl Run {
         }
     }
 
-    /// Everything that is under way comes late, then everything that is due is said until nothing is left.
+    /// Delivers all in-flight messages, lets the cells exchange pending messages until they
+    /// converge, and checks that requests and reservations match.
     pub(super) fn settle(&mut self) {
         for message in std::mem::take(&mut self.under_way) {
             self.pair.deliver(message);
@@ -197,7 +203,8 @@ impl Run {
         }
         for message in self.pair.due() {
             let waits = match &message {
-                // An owner who is only suspect stays one, and so does one whom a queue's policy keeps.
+                // Presence messages keep repeating while an owner is suspect, or is lost but keeps
+                // the conversation under the queue's policy.
                 Message::Due(Due::Away(..)) => true,
                 Message::Due(Due::Ask(_, asked)) => {
                     let west = self.pair.west.state();
@@ -213,14 +220,14 @@ impl Run {
                 }
                 _ => false,
             };
-            assert!(waits, "{message:?} is due for ever");
+            assert!(waits, "{message:?} stays pending indefinitely");
         }
         let (east, west) = (self.pair.east.state(), self.pair.west.state());
         let live = east.across().all_claims(CELL);
         let live = live.filter(|(_, claim)| !matches!(claim.stage, Stage::Asked { .. }));
         let live = live.map(|(offer, _)| offer);
         let taken = west.across().all_slots(WEST).map(|(offer, _)| offer);
-        assert!(live.eq(taken), "units are taken for what nobody holds");
+        assert!(live.eq(taken), "the reservations do not match the answered requests");
         for floor in [east, west] {
             let loaded = Cell::from_parts(floor.freeze().parts()).unwrap();
             assert!(loaded.state() == floor);
@@ -228,7 +235,8 @@ impl Run {
     }
 }
 
-/// Plays so many cases of drawn steps, each as long as this range says; what all of them count together.
+/// Runs `case` on `cases` random step sequences whose lengths are in `length`. Returns the sum of
+/// its results.
 pub(super) fn play(
     cases: u32,
     length: std::ops::Range<usize>,
@@ -252,7 +260,7 @@ pub(super) fn play(
 }
 
 #[test]
-fn no_loss_double_or_delay_takes_units_for_nothing_or_makes_two_owners() {
+fn unreliable_delivery_never_leaks_capacity_or_creates_two_owners() {
     let held = play(CASES, 60..240, |steps| {
         let mut run = Run::new();
         for step in steps {
@@ -260,13 +268,14 @@ fn no_loss_double_or_delay_takes_units_for_nothing_or_makes_two_owners() {
         }
         run.settle();
         run.pair.compare();
-        assert_eq!(run.pair.mended, 0, "both knew the same all the time");
+        assert_eq!(run.pair.mended, 0, "cells that lost no data should need no reconciliation");
         run.held
     });
-    assert!(held > 10 * CASES as usize, "{held} held in all");
+    assert!(held > 10 * CASES as usize, "too few reservations across all runs: {held}");
 }
 
-/// The east has no agents of its own: whoever was served there waits again, or may go on with what is on hold.
+/// Abandons the west cell and checks the east cell. The east has no agents of its own, so no
+/// conversation can still be offered, active or in wrap-up.
 fn east_goes_on_alone(pair: &mut Pair) {
     go_on_without(&mut pair.east, WEST);
     let east = pair.east.state();
@@ -276,7 +285,7 @@ fn east_goes_on_alone(pair: &mut Pair) {
             found.phase,
             Phase::Offered(_) | Phase::Active(_) | Phase::WrapUp(_)
         );
-        assert!(!is_served, "{:?}: nobody is there", found.phase);
+        assert!(!is_served, "conversation is {:?}, but its agent's cell was abandoned", found.phase);
     }
 }
 
@@ -288,7 +297,7 @@ fn west_goes_on_alone(pair: &mut Pair) {
 }
 
 #[test]
-fn either_cell_goes_on_without_the_other_one_whenever_that_is_gone_for_good() {
+fn either_cell_can_abandon_the_other_at_any_point() {
     let held = play(CASES, 40..160, |steps| {
         let mut run = Run::new();
         for step in steps {
@@ -298,5 +307,5 @@ fn either_cell_goes_on_without_the_other_one_whenever_that_is_gone_for_good() {
         west_goes_on_alone(&mut run.pair);
         run.held
     });
-    assert!(held > CASES as usize, "{held} held in all");
+    assert!(held > CASES as usize, "too few reservations across all runs: {held}");
 }

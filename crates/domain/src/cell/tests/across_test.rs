@@ -1,4 +1,4 @@
-//! Work across cells, in order: each message arrives once, or again, or late.
+//! Cross-cell routing scenarios in which each message is delivered once, twice or late.
 
 use super::pair::{Message, Pair, WEST, found, to_guest};
 use super::support::*;
@@ -11,7 +11,7 @@ use crate::cell::refusal::Refusal;
 use crate::cell::reply::Done;
 use crate::ids::*;
 
-/// A pair with ana in the west.
+/// Returns a cell pair with ana signed in to the west cell.
 fn with_ana() -> Pair {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
@@ -19,14 +19,14 @@ fn with_ana() -> Pair {
 }
 
 #[test]
-fn a_waiting_conversation_is_served_by_an_agent_of_another_cell() {
+fn waiting_conversation_is_served_by_remote_agent() {
     let mut pair = with_ana();
     let id = pair.offered("ann");
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
     assert_eq!(
         pair.west.used("ana"),
         25,
-        "units are taken before the offer is shown"
+        "capacity is reserved before the offer is shown"
     );
     pair.east.accept(id);
     pair.east.agent_says(id, "good day");
@@ -35,7 +35,7 @@ fn a_waiting_conversation_is_served_by_an_agent_of_another_cell() {
     pair.east.wait_ms(5_000);
     let by = pair.east.owner_actor(id);
     pair.east.close_by(id, by).unwrap();
-    assert_eq!(pair.west.used("ana"), 25, "units are held through wrap-up");
+    assert_eq!(pair.west.used("ana"), 25, "capacity stays reserved during wrap-up");
     pair.east.finish(id).unwrap();
     pair.talk();
     assert_eq!(pair.west.used("ana"), 0);
@@ -43,21 +43,21 @@ fn a_waiting_conversation_is_served_by_an_agent_of_another_cell() {
     let ana = pair.west.state().agent(&agent("ana")).unwrap();
     assert_eq!((ana.handled, ana.worked_ms), (1, 0));
     let guest = pair.east.state().agent(&agent("ana")).unwrap();
-    assert_eq!(guest.worked_ms, 5_000, "whose customer it was has counted");
+    assert_eq!(guest.worked_ms, 5_000, "the conversation's cell records the handle time");
 }
 
 #[test]
-fn nothing_is_shown_and_nothing_is_taken_when_nobody_is_free() {
+fn no_offer_or_reservation_without_available_agent() {
     let mut pair = Pair::new();
     let id = pair.east.open("ann");
     pair.claim(id).unwrap();
     assert!(
         matches!(pair.claim(id), Err(Refusal::WrongState { .. })),
-        "one claim at a time"
+        "only one request can be pending per conversation"
     );
     pair.talk();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
-    assert!(pair.is_settled(), "a refusal settles at once");
+    assert!(pair.is_settled(), "a refused request needs no release");
     pair.west.log_in("ana");
     pair.claim(id).unwrap();
     pair.talk();
@@ -65,7 +65,7 @@ fn nothing_is_shown_and_nothing_is_taken_when_nobody_is_free() {
 }
 
 #[test]
-fn an_agent_of_the_own_cell_may_be_first_and_the_units_are_given_back() {
+fn reservation_is_released_when_local_agent_gets_offer_first() {
     let mut pair = with_ana();
     let id = pair.east.open("ann");
     pair.claim(id).unwrap();
@@ -76,7 +76,7 @@ fn an_agent_of_the_own_cell_may_be_first_and_the_units_are_given_back() {
     assert_eq!(
         pair.east.offered_to(id).as_deref(),
         Some("ben"),
-        "the place was kept"
+        "the conversation kept its queue position"
     );
     pair.deliver(answer);
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ben"));
@@ -86,7 +86,7 @@ fn an_agent_of_the_own_cell_may_be_first_and_the_units_are_given_back() {
 }
 
 #[test]
-fn units_of_an_agent_of_another_cell_count_against_the_capacity_that_this_other_cell_knows() {
+fn remote_agent_capacity_is_enforced_by_agents_cell() {
     let mut pair = with_ana();
     pair.active("ann");
     let id = pair.east.open("bob");
@@ -102,7 +102,7 @@ fn units_of_an_agent_of_another_cell_count_against_the_capacity_that_this_other_
     assert_eq!(
         pair.west.used("ana"),
         50,
-        "a lowered capacity takes effect as work ends"
+        "a lowered capacity takes effect as conversations end"
     );
     let third = pair.east.open("cat");
     pair.claim(third).unwrap();
@@ -111,7 +111,7 @@ fn units_of_an_agent_of_another_cell_count_against_the_capacity_that_this_other_
 }
 
 #[test]
-fn units_of_an_agent_of_another_cell_are_what_the_channel_costs_there() {
+fn remote_agent_uses_channel_cost_of_agents_cell() {
     let mut pair = with_ana();
     let mut dearer = plan();
     dearer.channels.get_mut(&channel("web")).unwrap().cost = 50;
@@ -121,7 +121,7 @@ fn units_of_an_agent_of_another_cell_are_what_the_channel_costs_there() {
 }
 
 #[test]
-fn a_reservation_that_comes_after_its_settlement_takes_nothing() {
+fn reserve_after_release_takes_no_capacity() {
     let mut pair = with_ana();
     let id = pair.east.open("ann");
     pair.claim(id).unwrap();
@@ -135,7 +135,8 @@ fn a_reservation_that_comes_after_its_settlement_takes_nothing() {
     let reply = pair.west.ask(Command::Reserve(asked.clone()));
     assert_eq!(reply, Ok(Done::Claimed(ClaimAnswer::Settled)));
     assert_eq!(pair.west.used("ana"), 0);
-    // Another claim moves the mark below which nothing is remembered on: the late one stays settled.
+    // A second request advances the release watermark past the first. The late request must still
+    // count as released.
     pair.claim(id).unwrap();
     pair.talk();
     let slots = &pair.west.state().across().slots[&CELL];
@@ -145,7 +146,7 @@ fn a_reservation_that_comes_after_its_settlement_takes_nothing() {
 }
 
 #[test]
-fn a_question_that_comes_twice_has_one_answer() {
+fn duplicate_request_gets_same_reply() {
     let mut pair = with_ana();
     pair.west.log_in("ben");
     let id = pair.east.open("ann");
@@ -160,13 +161,13 @@ fn a_question_that_comes_twice_has_one_answer() {
 }
 
 #[test]
-fn a_missed_offer_counts_in_the_agents_cell() {
+fn missed_offer_is_counted_in_agents_cell() {
     let mut pair = with_ana();
     let id = pair.offered("ann");
     pair.east.wait_ms(20_000);
     assert!(
         matches!(pair.east.phase(id), Phase::Queued(_)),
-        "its place is kept"
+        "the conversation returns to its queue"
     );
     let [settled] = &pair.due()[..] else {
         panic!("{:?}", pair.due());
@@ -182,7 +183,7 @@ fn a_missed_offer_counts_in_the_agents_cell() {
 }
 
 #[test]
-fn whoever_declines_is_not_asked_again_and_missed_nothing() {
+fn remote_decline_excludes_agent_without_counting_a_miss() {
     let mut pair = with_ana();
     let id = pair.offered("ann");
     pair.east.decline(id).unwrap();
@@ -202,7 +203,7 @@ fn whoever_declines_is_not_asked_again_and_missed_nothing() {
 }
 
 #[test]
-fn a_hold_frees_the_units_and_a_resume_asks_for_them() {
+fn hold_releases_reservation_and_resume_requests_one() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     pair.east.agent_says(id, "one moment");
@@ -212,7 +213,7 @@ fn a_hold_frees_the_units_and_a_resume_asks_for_them() {
     pair.east.resume(id).unwrap();
     assert!(
         matches!(pair.east.phase(id), Phase::OnHold(_)),
-        "units come first"
+        "resuming requires a reservation first"
     );
     pair.talk();
     assert!(matches!(pair.east.phase(id), Phase::Active(_)));
@@ -221,7 +222,7 @@ fn a_hold_frees_the_units_and_a_resume_asks_for_them() {
 }
 
 #[test]
-fn a_customer_who_writes_during_a_hold_does_not_wait_for_a_full_agent() {
+fn customer_message_on_hold_requeues_if_remote_agent_is_full() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     pair.east.agent_says(id, "one moment");
@@ -237,7 +238,7 @@ fn a_customer_who_writes_during_a_hold_does_not_wait_for_a_full_agent() {
 }
 
 #[test]
-fn an_agent_who_is_lost_logs_out_or_logs_in_anew_is_told_to_the_conversations_cell() {
+fn remote_agent_lease_changes_reach_conversations_cell() {
     for (state, offer_stays, owner_stays) in [
         (LeaseState::Suspect, false, true),
         (LeaseState::Lost, false, false),
@@ -258,14 +259,14 @@ fn an_agent_who_is_lost_logs_out_or_logs_in_anew_is_told_to_the_conversations_ce
 }
 
 #[test]
-fn a_login_anew_does_not_free_what_an_earlier_one_held() {
+fn new_login_does_not_release_earlier_reservation() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     pair.west.lease("ana", LeaseState::Gone).unwrap();
     let before = pair.west.session("ana");
     pair.west.log_in("ana");
     assert_ne!(pair.west.session("ana"), before);
-    assert_eq!(pair.west.used("ana"), 25, "only a settlement frees");
+    assert_eq!(pair.west.used("ana"), 25, "only a release frees the capacity");
     pair.talk();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
     pair.talk();
@@ -286,14 +287,14 @@ fn a_login_anew_does_not_free_what_an_earlier_one_held() {
     );
 }
 
-/// The owner says something in the episode that the conversation has come to.
+/// Sends a message from the owner to the conversation, or to its continuation if it has one.
 fn says_on(pair: &mut Pair, id: ConversationId, text: &str) -> crate::cell::reply::Sent {
     let going_on = pair.east.conversation(id).continued_to.unwrap_or(id);
     pair.east.agent_says(going_on, text)
 }
 
 #[test]
-fn the_next_episode_keeps_the_agent_of_the_other_cell() {
+fn continuation_keeps_remote_agent() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     let big = "x".repeat(60_000);
@@ -311,7 +312,7 @@ fn the_next_episode_keeps_the_agent_of_the_other_cell() {
 }
 
 #[test]
-fn a_cell_answers_for_its_own_agents_alone() {
+fn cell_only_reserves_its_own_agents_for_other_cells() {
     let mut pair = with_ana();
     let id = pair.east.open("ann");
     assert!(
@@ -326,7 +327,7 @@ fn a_cell_answers_for_its_own_agents_alone() {
     );
     pair.claim(id).unwrap();
     let Some(Message::Due(Due::Reserve(mut asked))) = pair.due().pop() else {
-        panic!("nothing is due");
+        panic!("expected a pending reserve message");
     };
     asked.offer.agent_cell = CellId(9);
     let reply = pair.west.ask(Command::Reserve(asked.clone()));
@@ -341,13 +342,13 @@ fn a_cell_answers_for_its_own_agents_alone() {
 }
 
 #[test]
-fn a_cell_with_an_older_plan_asks_to_come_back() {
+fn cell_with_older_config_refuses_until_it_catches_up() {
     let mut pair = with_ana();
     pair.east.adopt(2, plan());
     let id = pair.east.open("ann");
     pair.claim(id).unwrap();
     let Some(Message::Due(Due::Reserve(asked))) = pair.due().pop() else {
-        panic!("nothing is due");
+        panic!("expected a pending reserve message");
     };
     let reply = pair.west.ask(Command::Reserve(asked));
     assert!(
@@ -360,7 +361,7 @@ fn a_cell_with_an_older_plan_asks_to_come_back() {
 }
 
 #[test]
-fn offers_of_both_counters_with_one_number_are_two_offers() {
+fn local_and_remote_offers_with_same_number_are_distinct() {
     let mut pair = with_ana();
     pair.east.log_in("ben");
     let ours = pair.east.open("ann");
@@ -381,7 +382,7 @@ fn offers_of_both_counters_with_one_number_are_two_offers() {
 }
 
 #[test]
-fn an_answer_to_an_offer_of_another_cell_takes_none_of_the_same_number() {
+fn accept_sent_to_wrong_cell_does_not_match_same_offer_number() {
     let mut pair = with_ana();
     let theirs = pair.offered("ann");
     let ours = pair.west.open("bob");
@@ -396,7 +397,7 @@ fn an_answer_to_an_offer_of_another_cell_takes_none_of_the_same_number() {
     pair.west.accept(ours);
 }
 
-/// Work that ben of the east has passed on to ana of the west.
+/// Returns a conversation that ben in the east cell has transferred to ana in the west cell.
 fn passed_on(pair: &mut Pair, wait: bool) -> ConversationId {
     pair.east.log_in("ben");
     let id = pair.east.active("ann");
@@ -404,7 +405,7 @@ fn passed_on(pair: &mut Pair, wait: bool) -> ConversationId {
     pair.east.transfer(id, by, to_guest("ana", wait)).unwrap();
     let waits = pair.east.state().claimable_by_name(9);
     assert_eq!(waits, [(id, agent("ana"))]);
-    assert_eq!(pair.claimable(), [], "it is kept for her");
+    assert_eq!(pair.claimable(), [], "the conversation is exclusive to ana");
     pair.claim(id).unwrap();
     pair.talk();
     pair.know_guests();
@@ -412,7 +413,7 @@ fn passed_on(pair: &mut Pair, wait: bool) -> ConversationId {
 }
 
 #[test]
-fn work_is_passed_on_by_name_to_an_agent_of_another_cell() {
+fn transfers_to_named_remote_agent() {
     let mut pair = with_ana();
     pair.west.log_in("ben");
     let id = passed_on(&mut pair, false);
@@ -423,7 +424,7 @@ fn work_is_passed_on_by_name_to_an_agent_of_another_cell() {
 }
 
 #[test]
-fn work_for_an_agent_who_is_busy_by_now_goes_to_everybody_unless_it_was_asked_to_wait() {
+fn transfer_to_unavailable_remote_agent_requeues_unless_told_to_wait() {
     let mut pair = with_ana();
     pair.west.not_ready("ana");
     let id = passed_on(&mut pair, false);
@@ -432,7 +433,7 @@ fn work_for_an_agent_who_is_busy_by_now_goes_to_everybody_unless_it_was_asked_to
     let mut pair = with_ana();
     pair.west.not_ready("ana");
     let id = passed_on(&mut pair, true);
-    assert_eq!(pair.east.offered_to(id), None, "it waits for her alone");
+    assert_eq!(pair.east.offered_to(id), None, "the conversation waits for ana only");
     pair.west.ready("ana");
     pair.claim(id).unwrap();
     pair.talk();
@@ -444,13 +445,13 @@ fn work_for_an_agent_who_is_busy_by_now_goes_to_everybody_unless_it_was_asked_to
     assert_eq!(
         pair.east.offered_to(id).as_deref(),
         Some("ben"),
-        "nobody waits for who is not there"
+        "a conversation does not wait for a lost agent"
     );
     assert!(pair.is_settled());
 }
 
 #[test]
-fn work_in_an_agents_own_line_is_asked_for_in_its_order() {
+fn personal_queue_requests_remote_agent_in_order() {
     let mut pair = with_ana();
     pair.west.not_ready("ana");
     let first = passed_on(&mut pair, true);
@@ -461,7 +462,7 @@ fn work_in_an_agents_own_line_is_asked_for_in_its_order() {
     let waits = |pair: &Pair| pair.east.state().claimable_by_name(9);
     assert_eq!(waits(&pair), [(first, agent("ana"))]);
     pair.claim(first).unwrap();
-    assert_eq!(waits(&pair), [], "the second does not overtake the first");
+    assert_eq!(waits(&pair), [], "the second conversation must not overtake the first");
     pair.west.ready("ana");
     pair.talk();
     assert_eq!(pair.east.offered_to(first).as_deref(), Some("ana"));
@@ -469,7 +470,7 @@ fn work_in_an_agents_own_line_is_asked_for_in_its_order() {
 }
 
 #[test]
-fn a_cell_says_whether_an_agent_can_have_what_is_passed_on_by_name() {
+fn cell_validates_transfer_to_its_agent() {
     let mut pair = with_ana();
     let (sales, web) = (queue("sales"), channel("web"));
     let may = |pair: &Pair, name: &str, wait| {
@@ -490,7 +491,7 @@ fn a_cell_says_whether_an_agent_can_have_what_is_passed_on_by_name() {
 }
 
 #[test]
-fn a_transfer_that_is_asked_again_is_known() {
+fn retried_transfer_is_recognized() {
     let mut pair = with_ana();
     pair.east.log_in("ben");
     let id = pair.east.active("ann");
@@ -507,7 +508,7 @@ fn a_transfer_that_is_asked_again_is_known() {
 }
 
 #[test]
-fn what_is_handed_over_at_the_end_of_a_shift_says_so_in_the_conversations_cell() {
+fn remote_shift_end_adds_remark_in_conversations_cell() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     let over = SetShift {
@@ -527,7 +528,7 @@ fn what_is_handed_over_at_the_end_of_a_shift_says_so_in_the_conversations_cell()
     assert_eq!(pair.west.used("ana"), 0);
 }
 
-/// Logs what is due in the place of a cell that is gone, until nothing is.
+/// Abandons the given peer cell by applying cleanup commands on its behalf until none remain.
 pub(super) fn go_on_without(floor: &mut Floor, gone: CellId) {
     loop {
         let due = floor.state().due_in_place_of(gone);
@@ -541,7 +542,7 @@ pub(super) fn go_on_without(floor: &mut Floor, gone: CellId) {
 }
 
 #[test]
-fn whoever_had_an_agent_of_a_cell_that_is_gone_for_good_waits_for_another_one() {
+fn conversations_are_requeued_when_agents_cell_is_abandoned() {
     let mut pair = with_ana();
     pair.west.log_in("ben");
     let served = pair.active("ann");
@@ -553,13 +554,13 @@ fn whoever_had_an_agent_of_a_cell_that_is_gone_for_good_waits_for_another_one() 
         assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
     }
     let across = pair.east.state().across();
-    assert_eq!(across.all_claims(CELL).count(), 0, "nothing is asked there");
+    assert_eq!(across.all_claims(CELL).count(), 0, "no requests to the abandoned cell remain");
     pair.east.log_in("cem");
     assert_eq!(pair.east.offered_to(served).as_deref(), Some("cem"));
 }
 
 #[test]
-fn work_of_an_agent_of_another_cell_does_not_end_with_a_login_that_was_left_here() {
+fn remote_agent_keeps_work_when_leftover_local_session_expires() {
     let mut pair = with_ana();
     let id = pair.active("ann");
     pair.east.log_in("ana");
@@ -573,7 +574,7 @@ fn work_of_an_agent_of_another_cell_does_not_end_with_a_login_that_was_left_here
 }
 
 #[test]
-fn agents_have_the_units_back_that_a_cell_held_which_is_gone_for_good() {
+fn reservations_are_released_when_requesting_cell_is_abandoned() {
     let mut pair = with_ana();
     pair.active("ann");
     let waits = pair.east.open("bob");

@@ -1,4 +1,4 @@
-//! Logins and devices.
+//! Tests for agent sessions, devices, status and idle time.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -20,14 +20,14 @@ fn log_in(floor: &mut Floor, device_name: &str, session: Option<Session>) -> Res
 }
 
 #[test]
-fn a_session_is_the_log_index_of_its_login() {
+fn session_id_is_log_index_of_login() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     assert_eq!(session, Session(floor.index));
 }
 
 #[test]
-fn a_second_device_joins_the_session_and_keeps_the_intent() {
+fn second_device_joins_session_and_keeps_status() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     floor.not_ready("ana");
@@ -45,7 +45,7 @@ fn a_second_device_joins_the_session_and_keeps_the_intent() {
 }
 
 #[test]
-fn a_device_with_an_older_session_is_refused() {
+fn login_with_stale_session_is_refused() {
     let mut floor = Floor::new();
     let old = floor.log_in("ana");
     let request_id = floor.fresh();
@@ -79,7 +79,7 @@ fn a_device_with_an_older_session_is_refused() {
 }
 
 #[test]
-fn losing_one_of_three_devices_changes_nothing() {
+fn logging_out_one_of_three_devices_keeps_session() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     for name in ["phone", "tablet"] {
@@ -103,7 +103,7 @@ fn losing_one_of_three_devices_changes_nothing() {
 }
 
 #[test]
-fn acts_of_a_stale_session_are_refused() {
+fn actions_of_stale_session_are_refused() {
     let mut floor = Floor::new();
     let old = floor.log_in("ana");
     let request_id = floor.fresh();
@@ -135,7 +135,7 @@ fn acts_of_a_stale_session_are_refused() {
 }
 
 #[test]
-fn going_not_ready_gives_an_open_offer_back_without_a_miss() {
+fn going_not_ready_rescinds_offer_without_a_miss() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -152,7 +152,7 @@ fn going_not_ready_gives_an_open_offer_back_without_a_miss() {
 }
 
 #[test]
-fn a_supervisor_sets_an_agents_intent_and_that_heals_no_pause() {
+fn supervisor_status_change_does_not_clear_backoff() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.open("zoe");
@@ -167,7 +167,7 @@ fn a_supervisor_sets_an_agents_intent_and_that_heals_no_pause() {
 }
 
 #[test]
-fn reconnects_to_a_live_session_take_no_place_among_the_remembered_requests() {
+fn reconnects_add_no_idempotency_records() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     for _ in 0..200 {
@@ -181,11 +181,11 @@ fn reconnects_to_a_live_session_take_no_place_among_the_remembered_requests() {
         );
     }
     let rows = &floor.state().agent(&agent("ana")).unwrap().requests;
-    assert_eq!(rows.len(), 1, "the first login alone");
+    assert_eq!(rows.len(), 1, "only the first login is recorded");
 }
 
 #[test]
-fn the_present_choice_again_takes_an_earlier_next_status_back() {
+fn choosing_current_status_cancels_next_status() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -210,7 +210,7 @@ fn idle_since(floor: &Floor) -> u64 {
 }
 
 #[test]
-fn idle_time_begins_with_the_first_login_and_no_later_one_resets_it() {
+fn later_login_does_not_reset_idle_time() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     let first = floor.at;
@@ -230,7 +230,7 @@ fn idle_time_begins_with_the_first_login_and_no_later_one_resets_it() {
 }
 
 #[test]
-fn a_hold_that_is_given_up_after_a_day_does_not_reset_idle_time() {
+fn hold_timeout_does_not_reset_idle_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let held = floor.active("zoe");
@@ -246,9 +246,9 @@ fn a_hold_that_is_given_up_after_a_day_does_not_reset_idle_time() {
 }
 
 #[test]
-fn a_held_conversation_begins_idle_time_now_only_if_its_agent_ends_it() {
-    // Who closes, whether the agent had written, and the beginning of idle time: of the login, the
-    // hold or the end.
+fn closing_held_conversation_resets_idle_time_only_if_agent_closes() {
+    // Each case gives the closing party, whether the agent had replied, and the expected start of
+    // idle time: the login, the hold or the close.
     const LOGIN: u64 = 0;
     const HOLD: u64 = 60_000;
     const END: u64 = 360_000;
@@ -278,7 +278,7 @@ fn a_held_conversation_begins_idle_time_now_only_if_its_agent_ends_it() {
 }
 
 #[test]
-fn a_held_conversation_that_the_customer_ends_takes_no_idle_time_away() {
+fn customer_closing_held_conversation_keeps_idle_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let held = floor.active("zoe");
@@ -295,7 +295,7 @@ fn a_held_conversation_that_the_customer_ends_takes_no_idle_time_away() {
 }
 
 #[test]
-fn the_time_on_hold_is_no_work_of_the_agent() {
+fn hold_time_is_not_handle_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");

@@ -1,4 +1,4 @@
-//! Leaving the state: rest, seal, archive.
+//! Tests for how ended conversations linger, are sealed, and leave the state once archived.
 
 use super::support::*;
 use crate::cell::archive::*;
@@ -22,13 +22,13 @@ fn archive(floor: &mut Floor) {
 }
 
 #[test]
-fn what_has_ended_rests_for_ten_minutes_is_sealed_and_leaves_only_when_archives_have_it() {
+fn ended_conversation_is_sealed_after_ten_minutes_and_removed_once_archived() {
     let mut floor = Floor::new();
     let id = closed(&mut floor, "zoe");
     archive(&mut floor);
     assert!(
         floor.cell.conversation(id).is_some(),
-        "it is not sealed yet"
+        "the conversation is not sealed yet"
     );
     floor.wait_ms(REQUEST_KEPT_MS - 1);
     assert!(!floor.conversation(id).is_sealed());
@@ -40,7 +40,7 @@ fn what_has_ended_rests_for_ten_minutes_is_sealed_and_leaves_only_when_archives_
     assert!(floor.last.contains(&sealed));
     assert!(
         floor.cell.conversation(id).is_some(),
-        "no archive has it yet"
+        "the conversation is not archived yet"
     );
     archive(&mut floor);
     assert!(floor.cell.conversation(id).is_none());
@@ -48,7 +48,7 @@ fn what_has_ended_rests_for_ten_minutes_is_sealed_and_leaves_only_when_archives_
 }
 
 #[test]
-fn the_customer_is_forgotten_with_the_last_conversation_and_the_next_one_is_told_of_it() {
+fn customer_is_evicted_with_last_conversation_and_next_open_links_to_it() {
     let mut floor = Floor::new();
     let id = closed(&mut floor, "zoe");
     floor.wait_ms(REQUEST_KEPT_MS);
@@ -63,7 +63,7 @@ fn the_customer_is_forgotten_with_the_last_conversation_and_the_next_one_is_told
 }
 
 #[test]
-fn a_customer_who_asked_lately_is_remembered_although_the_conversation_has_left() {
+fn customer_with_recent_request_outlives_archived_conversation() {
     let mut floor = Floor::new();
     let open = floor.open_command("zoe");
     let first = floor.opened(open.clone());
@@ -71,7 +71,7 @@ fn a_customer_who_asked_lately_is_remembered_although_the_conversation_has_left(
     end_until(&mut floor, MANY + 1);
     archive(&mut floor);
     assert!(floor.cell.conversation(first.conversation).is_none());
-    assert_eq!(floor.opened(open), first, "the first answer again");
+    assert_eq!(floor.opened(open), first, "the retry gets the original reply");
     floor.wait_ms(REQUEST_KEPT_MS);
     closed(&mut floor, "late");
     floor.wait_ms(REQUEST_KEPT_MS);
@@ -79,9 +79,8 @@ fn a_customer_who_asked_lately_is_remembered_although_the_conversation_has_left(
     assert_eq!(floor.state().customers.len(), 0);
 }
 
-/// Opens and ends conversations until there are so many ended ones.
 #[test]
-fn a_customer_with_an_open_conversation_is_never_forgotten_whatever_left_before() {
+fn customer_with_open_conversation_is_never_evicted() {
     let mut floor = Floor::new();
     let first = floor.open("zoe");
     let mut last = first;
@@ -90,17 +89,19 @@ fn a_customer_with_an_open_conversation_is_never_forgotten_whatever_left_before(
         last = floor.customer_says(first, &full).conversation;
     }
     floor.close_by(last, Actor::Customer).unwrap();
-    // The last episode is sealed before its time and leaves; the first one, which goes on in it, rests.
+    // The last continuation is sealed early and archived, while the original conversation still
+    // lingers.
     end_until(&mut floor, MANY + 2);
     archive(&mut floor);
     assert!(floor.cell.conversation(last).is_none());
     assert!(floor.cell.conversation(first).is_some());
-    // Its seal drops what was remembered of the customer, and with that the time to forget her.
+    // Sealing the original drops the customer's idempotency records, and with them the eviction
+    // time.
     floor.wait_ms(REQUEST_KEPT_MS);
     assert!(floor.conversation(first).is_sealed());
     let again = floor.open("zoe");
     archive(&mut floor);
-    assert_eq!(floor.open("zoe"), again, "one open conversation a customer");
+    assert_eq!(floor.open("zoe"), again, "a customer has only one open conversation");
     assert!(floor.cell.conversation(again).is_some());
 }
 
@@ -119,7 +120,8 @@ fn end_until(floor: &mut Floor, count: u64) {
             reason: String::new(),
             wrap_up: false,
         };
-        // Straight to the machine: checking every invariant each time would take minutes.
+        // Apply directly to the state machine. Checking every invariant after each entry would take
+        // minutes.
         for command in [Command::Open(open), Command::Close(close)] {
             floor.index += 1;
             let entry = Entry {
@@ -133,11 +135,11 @@ fn end_until(floor: &mut Floor, count: u64) {
     }
 }
 
-/// So many that one more is sealed before its time.
+/// The limit on lingering conversations. One more causes the oldest to be sealed early.
 const MANY: u64 = RESTING_MAX as u64;
 
 #[test]
-fn where_very_many_end_the_oldest_are_sealed_sooner_and_full_refuses_what_is_new() {
+fn large_backlog_seals_early_and_full_backlog_refuses_opens() {
     let mut floor = Floor::new();
     let oldest = closed(&mut floor, "zoe");
     let open = floor.open("still here");
@@ -156,16 +158,16 @@ fn where_very_many_end_the_oldest_are_sealed_sooner_and_full_refuses_what_is_new
     );
     floor
         .close_by(open, Actor::Customer)
-        .expect("a close is never refused for it");
+        .expect("a full backlog should never block a close");
     archive(&mut floor);
     let again = floor.open_command("new");
     floor
         .ask(Command::Open(again))
-        .expect("there is room again");
+        .expect("archiving should free up the backlog");
 }
 
 #[test]
-fn nothing_changes_a_sealed_record() {
+fn sealed_conversation_is_immutable() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = closed(&mut floor, "zoe");
@@ -194,7 +196,7 @@ fn nothing_changes_a_sealed_record() {
 }
 
 #[test]
-fn a_command_for_what_has_left_is_to_look_in_the_archive_and_has_its_first_answer_there() {
+fn retry_for_archived_conversation_gets_original_reply_from_archive() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let send = Command::Send(floor.send_command(id, Actor::Customer, "hello"));
@@ -241,7 +243,7 @@ fn a_command_for_what_has_left_is_to_look_in_the_archive_and_has_its_first_answe
 }
 
 #[test]
-fn ranges_of_one_day_are_one_and_a_leader_that_counts_wrong_is_refused() {
+fn same_day_ranges_merge_and_wrong_count_is_refused() {
     let mut floor = Floor::new();
     for customer in ["zoe", "yan"] {
         closed(&mut floor, customer);
@@ -250,7 +252,7 @@ fn ranges_of_one_day_are_one_and_a_leader_that_counts_wrong_is_refused() {
     }
     let record = &floor.state().meta().archive;
     let [range] = record.ranges[..] else {
-        panic!("two entries of one day make one range: {record:?}");
+        panic!("two entries on the same day should form one range: {record:?}");
     };
     assert_eq!((range.after, range.count), (LogIndex(0), 2));
     assert_eq!(range.upto, record.upto);
@@ -271,13 +273,13 @@ fn ranges_of_one_day_are_one_and_a_leader_that_counts_wrong_is_refused() {
     next.keep_from_day = next.day;
     floor.ask(Command::ArchivedUpto(next)).unwrap();
     let record = &floor.state().meta().archive;
-    assert_eq!(record.ranges.len(), 1, "the day before is not kept");
+    assert_eq!(record.ranges.len(), 1, "the previous day's range is dropped");
     assert_eq!(record.ranges[0].day, next.day);
     assert_eq!(floor.ask(Command::ArchivedUpto(next)), Ok(Done::Nothing));
 }
 
 #[test]
-fn a_snapshot_keeps_what_was_sealed_and_what_has_left() {
+fn snapshot_preserves_sealed_and_archived_state() {
     let mut floor = Floor::new();
     closed(&mut floor, "zoe");
     floor.wait_ms(REQUEST_KEPT_MS);
@@ -291,7 +293,7 @@ fn a_snapshot_keeps_what_was_sealed_and_what_has_left() {
 }
 
 #[test]
-fn a_state_that_has_not_reached_where_an_archive_goes_on_has_nothing_for_it() {
+fn sealed_between_is_empty_when_archive_is_ahead_of_state() {
     let mut floor = Floor::new();
     closed(&mut floor, "zoe");
     floor.wait_ms(REQUEST_KEPT_MS);
@@ -303,7 +305,7 @@ fn a_state_that_has_not_reached_where_an_archive_goes_on_has_nothing_for_it() {
 }
 
 #[test]
-fn every_command_that_names_a_conversation_follows_it_into_the_next_episode() {
+fn commands_can_be_redirected_to_continuation() {
     let mut floor = Floor::new();
     let (id, next) = (floor.open("zoe"), floor.open("yan"));
     let act = floor.act(id, supervisor());
@@ -327,7 +329,7 @@ fn every_command_that_names_a_conversation_follows_it_into_the_next_episode() {
 }
 
 #[test]
-fn each_agent_has_the_work_that_was_theirs_and_the_last_one_what_came_after_the_end() {
+fn handle_time_is_split_by_agent_and_wrap_up_goes_to_last() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");

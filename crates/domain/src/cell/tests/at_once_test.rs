@@ -1,4 +1,5 @@
-//! One conversation offered to several agents at once: the first who accepts has it, the others miss nothing.
+//! Tests for simultaneous offers. The first agent to accept gets the conversation, and the others
+//! are not charged with a missed offer.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -6,7 +7,8 @@ use crate::cell::conversation::Phase;
 use crate::cell::refusal::Refusal;
 use crate::ids::*;
 
-/// A floor whose queues ask so many agents at once, each of whom has time for one conversation.
+/// Returns a cell whose queues offer to `offer_to` agents simultaneously. Each agent has capacity
+/// for one conversation.
 fn asking(offer_to: u8) -> Floor {
     Floor::with(|plan| {
         for agent in plan.agents.values_mut() {
@@ -25,7 +27,7 @@ fn asked(floor: &Floor, id: ConversationId) -> Vec<String> {
     }
 }
 
-/// The accept of one of those who are asked.
+/// Builds the accept command for the offer made to agent `name`.
 fn accept_by(floor: &mut Floor, id: ConversationId, name: &str) -> Accept {
     let all = floor.offer_refs(id);
     let offer = all.into_iter().find(|offer| offer.agent == agent(name));
@@ -36,14 +38,14 @@ fn accept_by(floor: &mut Floor, id: ConversationId, name: &str) -> Accept {
 }
 
 #[test]
-fn whoever_accepts_first_has_it_and_the_others_are_free_and_missed_nothing() {
+fn first_accept_wins_and_frees_others_without_a_miss() {
     let mut floor = asking(2);
     for name in ["ana", "ben", "cem"] {
         floor.log_in(name);
         floor.at += 1;
     }
     let id = floor.open("zoe");
-    assert_eq!(asked(&floor, id), ["ana", "ben"], "longest idle first");
+    assert_eq!(asked(&floor, id), ["ana", "ben"], "the longest-idle agents come first");
     let used = |floor: &Floor| ["ana", "ben", "cem"].map(|name| floor.used(name));
     assert_eq!(used(&floor), [25, 25, 0]);
     let (late, first) = (
@@ -65,11 +67,11 @@ fn whoever_accepts_first_has_it_and_the_others_are_free_and_missed_nothing() {
         })
     );
     let next = floor.open("yan");
-    assert_eq!(asked(&floor, next), ["ana", "cem"], "no pause for ana");
+    assert_eq!(asked(&floor, next), ["ana", "cem"], "ana is not backing off");
 }
 
 #[test]
-fn one_who_declines_or_is_gone_leaves_the_offer_to_the_others() {
+fn decline_or_not_ready_leaves_other_offers_open() {
     let mut floor = asking(3);
     for name in ["ana", "ben", "cem"] {
         floor.log_in(name);
@@ -81,12 +83,12 @@ fn one_who_declines_or_is_gone_leaves_the_offer_to_the_others() {
     floor.not_ready("ben");
     assert_eq!(asked(&floor, id), ["cem"]);
     floor.decline(id).unwrap();
-    assert_eq!(floor.line("sales"), [id], "back at its place");
+    assert_eq!(floor.line("sales"), [id], "the conversation returns to its queue");
     assert_eq!(floor.used("ana"), 0);
 }
 
 #[test]
-fn everybody_who_let_it_lapse_has_missed_it() {
+fn expiry_counts_as_miss_for_every_offered_agent() {
     let mut floor = asking(2);
     for name in ["ana", "ben"] {
         floor.log_in(name);
@@ -103,7 +105,7 @@ fn everybody_who_let_it_lapse_has_missed_it() {
 }
 
 #[test]
-fn nobody_is_asked_beside_the_first_whom_other_waiting_work_could_have() {
+fn extra_offers_do_not_take_agents_from_other_waiting_work() {
     let mut floor = asking(3);
     let [ann, bob] = ["ann", "bob"].map(|name| {
         floor.at += 1;
@@ -117,12 +119,12 @@ fn nobody_is_asked_beside_the_first_whom_other_waiting_work_could_have() {
     }
     let act = floor.queue_act("sales", "");
     floor.ask(Command::ResumeQueue(act)).unwrap();
-    assert_eq!(asked(&floor, ann), ["ana", "ben"], "one is left for bob");
+    assert_eq!(asked(&floor, ann), ["ana", "ben"], "one agent is left for bob");
     assert_eq!(asked(&floor, bob), ["cem"]);
 }
 
 #[test]
-fn a_floor_plan_without_several_of_those_who_are_asked_takes_all_their_offers_back() {
+fn removing_agents_from_config_rescinds_all_their_offers() {
     for kept in [vec!["cem"], vec![]] {
         let mut floor = asking(3);
         for name in ["ana", "ben", "cem"] {

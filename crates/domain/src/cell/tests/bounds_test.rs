@@ -1,4 +1,4 @@
-//! What a conversation holds is bounded, whatever it is, and what may be forgotten is forgotten.
+//! Tests that a conversation's memory use is bounded and that expired data is dropped.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::cell::transcript::ItemKind;
 use crate::cell::{Cell, Part, Planted};
 use crate::ids::*;
 
-/// One entry without the checks of every invariant, which would take long for thousands.
+/// Applies one entry without checking invariants, which would be too slow for thousands of entries.
 fn quick(floor: &mut Floor, command: Command) -> Reply {
     floor.index += 1;
     let entry = Entry {
@@ -33,7 +33,7 @@ fn attach(floor: &mut Floor, id: ConversationId) {
     floor.ask(Command::CustomerPresence(presence)).unwrap();
 }
 
-/// Fills a conversation with messages of its customer.
+/// Sends customer messages until the conversation is full.
 fn fill(floor: &mut Floor, id: ConversationId) {
     while !floor.conversation(id).is_full() {
         let send = floor.send_command(id, Actor::Customer, "m");
@@ -50,12 +50,12 @@ fn last_episode(floor: &Floor, id: ConversationId) -> &Conversation {
 }
 
 #[test]
-fn an_agent_who_holds_and_resumes_for_ever_fills_no_conversation() {
+fn repeated_hold_and_resume_rolls_over_to_continuation() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let first = floor.active("zoe");
     for _ in 0..ITEMS_MAX {
-        // Slowly enough that no table of requests is full.
+        // Space the requests out so that the idempotency table never fills.
         floor.at += 11_000;
         let id = last_episode(&floor, first).id;
         let act = floor.actor(id, "ana");
@@ -83,7 +83,7 @@ fn an_agent_who_holds_and_resumes_for_ever_fills_no_conversation() {
 }
 
 #[test]
-fn a_cell_that_keeps_all_it_may_begins_nothing_and_goes_on_with_what_it_has() {
+fn full_cell_refuses_new_conversations_but_serves_existing_ones() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.cell.plant(Planted::Full);
@@ -100,7 +100,7 @@ fn a_cell_that_keeps_all_it_may_begins_nothing_and_goes_on_with_what_it_has() {
 }
 
 #[test]
-fn what_an_opening_says_of_the_customer_of_a_full_conversation_is_known_in_the_next_episode() {
+fn customer_details_for_full_conversation_go_to_continuation() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     fill(&mut floor, id);
@@ -112,7 +112,7 @@ fn what_an_opening_says_of_the_customer_of_a_full_conversation_is_known_in_the_n
 }
 
 #[test]
-fn a_transfer_of_a_full_conversation_takes_place_in_the_next_episode_with_its_place() {
+fn transfer_of_full_conversation_continues_it_with_same_age() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -131,7 +131,7 @@ fn a_transfer_of_a_full_conversation_takes_place_in_the_next_episode_with_its_pl
 }
 
 #[test]
-fn remarks_count_like_items_and_are_refused_in_a_full_conversation() {
+fn remarks_count_toward_item_limit_and_are_refused_when_full() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let note = |floor: &mut Floor| {
@@ -157,7 +157,7 @@ fn remarks_count_like_items_and_are_refused_in_a_full_conversation() {
 }
 
 #[test]
-fn what_happens_without_an_act_of_anybody_is_written_within_a_reserve_and_then_takes_place_unwritten()
+fn system_items_use_reserve_and_are_then_omitted()
  {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
@@ -166,7 +166,7 @@ fn what_happens_without_an_act_of_anybody_is_written_within_a_reserve_and_then_t
     floor.log_in("ana");
     for _ in 0..ITEMS_RESERVE {
         floor.accept(id);
-        // No first reply: back to its place, and the same agent may have it again.
+        // The first-reply timeout requeues the conversation, and the same agent can get it again.
         floor.wait_ms(120_000);
     }
     let found = floor.conversation(id);
@@ -178,7 +178,7 @@ fn what_happens_without_an_act_of_anybody_is_written_within_a_reserve_and_then_t
 }
 
 #[test]
-fn the_reasons_of_a_close_and_of_a_decline_are_kept() {
+fn close_and_decline_reasons_are_stored() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -208,7 +208,7 @@ fn the_reasons_of_a_close_and_of_a_decline_are_kept() {
 }
 
 #[test]
-fn ten_minutes_after_its_end_a_conversation_remembers_messages_and_no_other_request() {
+fn only_message_ids_are_deduplicated_ten_minutes_after_close() {
     let mut floor = Floor::new();
     let open = floor.open_command("zoe");
     let id = floor.opened(open.clone()).conversation;
@@ -223,7 +223,7 @@ fn ten_minutes_after_its_end_a_conversation_remembers_messages_and_no_other_requ
         (found.requests.len(), customer.unwrap().requests.len())
     };
     floor.wait_ms(REQUEST_KEPT_MS - 1);
-    assert_eq!(rows(&floor), (1, 1), "nothing younger is lost");
+    assert_eq!(rows(&floor), (1, 1), "records are kept for the full ten minutes");
     floor.wait_ms(1);
     assert_eq!(rows(&floor), (0, 0));
     assert_eq!(floor.conversation(id).deadline, None);
@@ -231,12 +231,12 @@ fn ten_minutes_after_its_end_a_conversation_remembers_messages_and_no_other_requ
     assert_eq!(
         floor.opened(open).conversation,
         id,
-        "its message's id stays"
+        "the first message's ID still identifies the retry"
     );
 }
 
 #[test]
-fn a_rating_within_that_time_makes_it_rest_for_another_ten_minutes() {
+fn rating_delays_sealing_by_ten_minutes() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.close_by(id, Actor::Customer).unwrap();
@@ -248,7 +248,7 @@ fn a_rating_within_that_time_makes_it_rest_for_another_ten_minutes() {
         comment: String::new(),
     };
     floor.ask(Command::Rate(rate)).unwrap();
-    assert_eq!(floor.conversation(id).requests.len(), 2, "close and rating");
+    assert_eq!(floor.conversation(id).requests.len(), 2, "one record each for the close and the rating");
     floor.wait_ms(REQUEST_KEPT_MS - 1);
     assert!(!floor.conversation(id).is_sealed());
     floor.wait_ms(1);
@@ -256,7 +256,7 @@ fn a_rating_within_that_time_makes_it_rest_for_another_ten_minutes() {
     assert!(floor.conversation(id).requests.is_empty());
 }
 
-/// The greeting's place in memory, in the transcript and in the customer's remembered answer.
+/// Returns the addresses of the greeting text in the transcript and in the customer's cached reply.
 fn greetings(cell: &Cell, id: ConversationId) -> Vec<*const u8> {
     let found = cell.conversation(id).unwrap();
     let notices = found.items.iter().filter_map(|item| match &item.kind {
@@ -273,7 +273,7 @@ fn greetings(cell: &Cell, id: ConversationId) -> Vec<*const u8> {
 }
 
 #[test]
-fn a_greeting_is_kept_once_however_many_customers_read_it() {
+fn greeting_is_stored_once_for_all_customers() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let (one, two) = (floor.open("zoe"), floor.open("yan"));
@@ -285,11 +285,12 @@ fn a_greeting_is_kept_once_however_many_customers_read_it() {
 }
 
 #[test]
-fn a_cell_that_was_read_shares_names_and_greetings_as_the_one_that_was_written() {
+fn restored_cell_interns_names_and_greetings() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
-    // As a snapshot is read: every conversation has names, items and texts of its own.
+    // Mimic deserializing a snapshot, which gives every conversation its own copy of names, items
+    // and texts.
     let frozen = floor.cell.freeze();
     let parts = frozen.parts().map(|part| match part {
         Part::Conversation(found) => {

@@ -1,11 +1,11 @@
-//! Units: costs, counts, exclusive channels, lowered capacity.
+//! Tests for agent capacity: channel costs, count limits, exclusive channels and lowered capacity.
 
 use super::support::*;
 use crate::cell::capacity::Ratio;
 use crate::cell::command::*;
 
 #[test]
-fn units_bound_what_an_agent_holds() {
+fn capacity_limits_concurrent_conversations() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let ids: Vec<_> = (0..5).map(|n| floor.open(&format!("c{n}"))).collect();
@@ -14,7 +14,7 @@ fn units_bound_what_an_agent_holds() {
 }
 
 #[test]
-fn a_count_per_channel_bounds_it_too_and_the_lower_one_holds() {
+fn lower_of_channel_and_agent_count_limit_applies() {
     let mut floor = Floor::with(|plan| {
         plan.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
         plan.agents
@@ -39,7 +39,7 @@ fn an_exclusive_channel_excludes_all_other_work() {
     let call = floor.open_on("a", "voice");
     let chat = floor.open_on("b", "web");
     assert!(floor.offered_to(call).is_some());
-    assert!(floor.offered_to(chat).is_none(), "a call excludes chats");
+    assert!(floor.offered_to(chat).is_none(), "a call blocks chats");
     let mut floor = Floor::with(|plan| {
         plan.channels.get_mut(&channel("voice")).unwrap().cost = 10;
     });
@@ -49,19 +49,19 @@ fn an_exclusive_channel_excludes_all_other_work() {
     assert!(floor.offered_to(chat).is_some());
     assert!(
         floor.offered_to(call).is_none(),
-        "a chat stands in the way of a call"
+        "a chat blocks a call"
     );
 }
 
 #[test]
-fn a_lowered_capacity_takes_effect_as_work_ends() {
+fn lowered_capacity_takes_effect_as_conversations_end() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let ids: Vec<_> = (0..4).map(|n| floor.active(&format!("c{n}"))).collect();
     let mut lower = plan();
     lower.agents.get_mut(&agent("ana")).unwrap().capacity = 50;
     floor.adopt(2, lower);
-    assert_eq!(floor.used("ana"), 100, "nothing is taken away");
+    assert_eq!(floor.used("ana"), 100, "existing conversations stay with the agent");
     let waiting = floor.open("new");
     for id in &ids[..3] {
         assert!(floor.offered_to(waiting).is_none());
@@ -77,11 +77,11 @@ fn load_ratios_are_compared_exactly() {
     assert!(ratio(60, 80) > ratio(60, 100));
     assert!(ratio(1, 3) < ratio(33_334, 100_001));
     assert_eq!(ratio(20, 60), ratio(1, 3));
-    assert_eq!(ratio(0, 0), ratio(5, 5), "no capacity is full");
+    assert_eq!(ratio(0, 0), ratio(5, 5), "zero capacity counts as fully loaded");
 }
 
 #[test]
-fn a_status_for_after_this_work_takes_effect_with_the_last_of_it() {
+fn next_status_applies_when_last_conversation_ends() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -93,7 +93,7 @@ fn a_status_for_after_this_work_takes_effect_with_the_last_of_it() {
     );
     floor.ask(Command::SetNextStatus(set)).unwrap();
     let other = floor.open("b");
-    assert!(floor.offered_to(other).is_none(), "no new work meanwhile");
+    assert!(floor.offered_to(other).is_none(), "an agent with a pending next status gets no new offers");
     assert_eq!(
         floor.state().agent(&agent("ana")).unwrap().intent,
         Intent::Ready

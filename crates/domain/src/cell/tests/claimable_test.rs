@@ -1,4 +1,5 @@
-//! What a router sees of a cell.
+//! Tests for the view of a cell that the cross-cell router uses: waiting conversations and idle
+//! capacity.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::ids::*;
 use crate::plan::{Residency, Urgency};
 
 #[test]
-fn work_is_claimed_for_in_the_order_of_service_and_once() {
+fn remote_candidates_are_in_service_order_and_requested_once() {
     let mut pair = Pair::new();
     let mut urgent = plan();
     urgent.queues.get_mut(&queue("billing")).unwrap().urgency = Urgency::Emergency;
@@ -25,7 +26,7 @@ fn work_is_claimed_for_in_the_order_of_service_and_once() {
 }
 
 #[test]
-fn work_that_is_kept_or_stands_in_a_paused_queue_is_not_claimed_for() {
+fn exclusive_or_paused_work_is_not_a_remote_candidate() {
     let mut pair = Pair::new();
     pair.east.log_in("ana");
     let kept = pair.east.active("ann");
@@ -56,7 +57,7 @@ fn work_that_is_kept_or_stands_in_a_paused_queue_is_not_claimed_for() {
 }
 
 #[test]
-fn idle_slots_are_what_the_agents_could_take() {
+fn idle_slots_match_spare_agent_capacity() {
     let mut pair = Pair::new();
     let slots = |pair: &Pair, name: &str| {
         let state = pair.west.state();
@@ -80,7 +81,7 @@ fn idle_slots_are_what_the_agents_could_take() {
 }
 
 #[test]
-fn idle_slots_keep_to_the_limits_of_channels_and_agents() {
+fn idle_slots_respect_channel_and_agent_limits() {
     let mut pair = Pair::with(|plan| {
         plan.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
         let ben = plan.agents.get_mut(&agent("ben")).unwrap();
@@ -99,7 +100,7 @@ fn idle_slots_keep_to_the_limits_of_channels_and_agents() {
 }
 
 #[test]
-fn who_has_no_time_for_a_queue_is_neither_idle_nor_there_for_it() {
+fn agent_short_on_shift_time_is_not_reported_for_queue() {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
     pair.offered("ann");
@@ -124,7 +125,7 @@ fn who_has_no_time_for_a_queue_is_neither_idle_nor_there_for_it() {
 }
 
 #[test]
-fn a_claim_is_old_by_the_time_of_its_cell() {
+fn request_age_uses_cell_time() {
     let mut pair = Pair::new();
     let id = pair.east.open("ann");
     pair.claim(id).unwrap();
@@ -139,7 +140,7 @@ fn a_claim_is_old_by_the_time_of_its_cell() {
 }
 
 #[test]
-fn the_receipt_of_an_agent_of_another_cell_says_why_that_cell_and_who_else_was_there() {
+fn remote_routing_decision_records_cell_selection_and_alternatives() {
     let mut pair = Pair::new();
     for name in ["ana", "ben", "cem"] {
         pair.west.log_in(name);

@@ -1,4 +1,5 @@
-//! Outsourcers, whose contract allows so many conversations at a time.
+//! Tests for outsourcing contracts, which limit the concurrent and hourly conversations of a site's
+//! outsourced agents.
 
 use super::pair::Pair;
 use super::support::*;
@@ -8,7 +9,8 @@ use crate::cell::refusal::Refusal;
 use crate::ids::ConversationId;
 use crate::plan::{FloorPlan, OnAgentLost, Pool};
 
-/// Ana and ben work for another company, which has two conversations at a time; each could hold four.
+/// Makes ana and ben outsourced agents under a contract for two concurrent conversations. Each has
+/// capacity for four.
 fn contract(plan: &mut FloorPlan) {
     for name in ["ana", "ben"] {
         plan.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
@@ -17,7 +19,8 @@ fn contract(plan: &mut FloorPlan) {
     fra.outsourced_max = Some(2);
 }
 
-/// Both are logged in and have what they may; one more customer waits.
+/// Returns a cell whose contract is at its limit, the two active conversations, and one that is
+/// waiting.
 fn full() -> (Floor, [ConversationId; 2], ConversationId) {
     let mut floor = Floor::with(contract);
     floor.log_in("ana");
@@ -26,7 +29,7 @@ fn full() -> (Floor, [ConversationId; 2], ConversationId) {
     let idle = floor
         .state()
         .idle_slots(&queue("sales"), &channel("web"), 0);
-    assert_eq!(idle, 1, "what other cells are told");
+    assert_eq!(idle, 1, "the idle capacity reported to other cells respects the contract");
     let second = floor.active("eve");
     let waits = floor.open("zoe");
     assert_eq!(floor.offered_to(waits), None);
@@ -34,15 +37,15 @@ fn full() -> (Floor, [ConversationId; 2], ConversationId) {
 }
 
 #[test]
-fn outsourcers_have_no_more_conversations_together_than_their_contract_allows() {
+fn contract_limits_concurrent_conversations() {
     let (mut floor, [first, _], waits) = full();
     let by = floor.owner_actor(first);
     floor.close_by(first, by).unwrap();
     drop(floor.finish(first));
-    assert!(floor.offered_to(waits).is_some(), "one has ended");
+    assert!(floor.offered_to(waits).is_some(), "ending a conversation makes room under the contract");
 }
 
-/// The agent is done with a conversation.
+/// Closes the conversation as its owner and finishes wrap-up.
 fn is_done(floor: &mut Floor, id: ConversationId) {
     let by = floor.owner_actor(id);
     floor.close_by(id, by).unwrap();
@@ -50,7 +53,7 @@ fn is_done(floor: &mut Floor, id: ConversationId) {
 }
 
 #[test]
-fn outsourcers_have_no_more_conversations_within_an_hour_than_their_contract_allows() {
+fn contract_limits_conversations_per_hour() {
     let mut floor = Floor::with(|plan| {
         contract(plan);
         let fra = plan.sites.get_mut(&site("fra")).unwrap();
@@ -62,7 +65,7 @@ fn outsourcers_have_no_more_conversations_within_an_hour_than_their_contract_all
     is_done(&mut floor, first);
     let second = floor.active("eve");
     let waits = floor.open("zoe");
-    assert_eq!(floor.offered_to(waits), None, "one is done, one goes on");
+    assert_eq!(floor.offered_to(waits), None, "one finished and one active conversation reach the hourly limit");
     let refused = floor
         .state()
         .free_for(&agent("ana"), &queue("sales"), &channel("web"));
@@ -71,22 +74,22 @@ fn outsourcers_have_no_more_conversations_within_an_hour_than_their_contract_all
         Err(Refusal::ContractFull { limit: 2, .. })
     ));
     is_done(&mut floor, second);
-    assert_eq!(floor.offered_to(waits), None, "both are done");
+    assert_eq!(floor.offered_to(waits), None, "finished conversations still count");
     floor.wait_ms(59 * 60_000);
     let late = floor.open("tom");
-    assert_eq!(floor.offered_to(late), None, "the hour is not over");
-    // Nothing happens but that time passes: until the minute after the hour at the latest.
+    assert_eq!(floor.offered_to(late), None, "the hour has not passed yet");
+    // The passage of time alone must trigger the offer, at most one minute after the hour.
     for _ in 0..12 {
         floor.wait_ms(10_000);
         if floor.offered_to(late).is_some() {
             return;
         }
     }
-    panic!("the hour is over, and nobody is asked");
+    panic!("the hour has passed, but no offer was made");
 }
 
 #[test]
-fn whoever_is_no_outsourcer_is_not_counted_by_the_hour() {
+fn in_house_agents_have_no_hourly_usage() {
     let mut floor = Floor::with(|plan| {
         contract(plan);
         plan.sites
@@ -106,7 +109,7 @@ fn whoever_is_no_outsourcer_is_not_counted_by_the_hour() {
 }
 
 #[test]
-fn other_cells_are_told_of_no_more_room_than_a_contract_leaves_before_anybody_has_written() {
+fn idle_slots_respect_contract_before_first_conversation() {
     let mut floor = Floor::with(contract);
     floor.log_in("ana");
     floor.log_in("ben");
@@ -114,13 +117,13 @@ fn other_cells_are_told_of_no_more_room_than_a_contract_leaves_before_anybody_ha
         let state = floor.state();
         state.idle_slots(&queue("sales"), &channel("web"), 0)
     };
-    assert_eq!(idle(&floor), 2, "each could hold four");
+    assert_eq!(idle(&floor), 2, "the contract allows two, although each agent has capacity for four");
     floor.log_in("cem");
     assert_eq!(idle(&floor), 2 + 4);
 }
 
 #[test]
-fn who_comes_back_takes_up_no_more_than_the_contract_leaves() {
+fn returning_agent_resumes_only_up_to_contract_limit() {
     let mut floor = Floor::with(|plan| {
         contract(plan);
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
@@ -137,7 +140,7 @@ fn who_comes_back_takes_up_no_more_than_the_contract_leaves() {
 }
 
 #[test]
-fn who_would_give_them_more_is_told_of_the_contract() {
+fn capacity_check_reports_full_contract() {
     let (floor, ..) = full();
     let state = floor.state();
     let refused = state.free_for(&agent("ana"), &queue("sales"), &channel("web"));
@@ -150,14 +153,14 @@ fn who_would_give_them_more_is_told_of_the_contract() {
 }
 
 #[test]
-fn who_is_no_outsourcer_serves_beside_them() {
+fn in_house_agent_serves_while_contract_is_full() {
     let (mut floor, _, waits) = full();
     floor.log_in("cem");
     assert_eq!(floor.offered_to(waits).as_deref(), Some("cem"));
 }
 
 #[test]
-fn an_outsourcer_who_comes_back_takes_up_no_more_than_the_contract_allows() {
+fn returning_agents_work_over_contract_limit_is_requeued() {
     let mut floor = Floor::with(|plan| {
         contract(plan);
         plan.queues.get_mut(&queue("sales")).unwrap().on_agent_lost = OnAgentLost::Hold;
@@ -175,7 +178,7 @@ fn an_outsourcer_who_comes_back_takes_up_no_more_than_the_contract_allows() {
 }
 
 #[test]
-fn an_outsourcer_who_comes_back_takes_no_more_offers_from_others_than_the_contract_leaves() {
+fn returning_agent_reclaims_offers_only_up_to_contract_limit() {
     let mut floor = Floor::with(contract);
     floor.log_in("ana");
     let had = ["max", "eve"].map(|customer| floor.active(customer));
@@ -191,7 +194,7 @@ fn an_outsourcer_who_comes_back_takes_no_more_offers_from_others_than_the_contra
 }
 
 #[test]
-fn outsourcers_pass_work_on_to_each_other_though_their_contract_is_full() {
+fn transfer_between_outsourced_agents_is_allowed_at_contract_limit() {
     let (mut floor, [first, _], waits) = full();
     let other = match floor.owner(first).as_deref() {
         Some("ana") => "ben",
@@ -205,7 +208,7 @@ fn outsourcers_pass_work_on_to_each_other_though_their_contract_is_full() {
 }
 
 #[test]
-fn a_new_contract_holds_with_its_floor_plan() {
+fn new_contract_limit_applies_with_its_config() {
     let (mut floor, _, waits) = full();
     let mut plan = plan();
     contract(&mut plan);
@@ -217,7 +220,7 @@ fn a_new_contract_holds_with_its_floor_plan() {
 }
 
 #[test]
-fn a_contract_that_fills_or_frees_moves_no_outsourcer_but_the_one_who_works() {
+fn full_contract_keeps_other_outsourced_agents_indexed() {
     let mut floor = Floor::with(|plan| {
         contract(plan);
         plan.sites.get_mut(&site("fra")).unwrap().outsourced_max = Some(1);
@@ -240,7 +243,7 @@ fn a_contract_that_fills_or_frees_moves_no_outsourcer_but_the_one_who_works() {
     assert!(floor.offered_to(waits).is_some());
 }
 
-/// The outsourcers of the west have as many customers of the east as they may.
+/// Returns a cell pair in which conversations of the east cell fill the west cell's contract.
 fn full_of_guests() -> (Pair, [ConversationId; 2]) {
     let mut pair = Pair::with(contract);
     pair.west.log_in("ana");
@@ -249,7 +252,7 @@ fn full_of_guests() -> (Pair, [ConversationId; 2]) {
     (pair, served)
 }
 
-/// The east's customer is served, and the west hears of it.
+/// Finishes a conversation of the east cell and releases its reservation in the west cell.
 fn ends(pair: &mut Pair, id: ConversationId) {
     let by = pair.east.owner_actor(id);
     pair.east.close_by(id, by).unwrap();
@@ -258,7 +261,7 @@ fn ends(pair: &mut Pair, id: ConversationId) {
 }
 
 #[test]
-fn customers_of_another_cell_count_for_a_contract_until_they_are_settled() {
+fn reservations_count_toward_contract_until_released() {
     let (mut pair, [first, _]) = full_of_guests();
     let waits = pair.east.open("zoe");
     pair.claim(waits).unwrap();
@@ -270,12 +273,12 @@ fn customers_of_another_cell_count_for_a_contract_until_they_are_settled() {
     assert!(pair.west.offered_to(own).is_some());
     pair.claim(waits).unwrap();
     pair.talk();
-    assert_eq!(pair.east.offered_to(waits), None, "it is full again");
+    assert_eq!(pair.east.offered_to(waits), None, "the contract is full again");
     assert!(pair.is_settled());
 }
 
 #[test]
-fn who_waits_in_the_line_of_another_cell_gets_an_outsourcer_as_soon_as_the_contract_allows_it() {
+fn queued_remote_request_is_served_when_contract_has_room() {
     let (mut pair, [first, _]) = full_of_guests();
     let waits = pair.east.open("zoe");
     pair.claim_or_wait(waits, true).unwrap();
@@ -287,7 +290,7 @@ fn who_waits_in_the_line_of_another_cell_gets_an_outsourcer_as_soon_as_the_contr
 }
 
 #[test]
-fn what_was_on_hold_with_an_outsourcer_of_another_cell_goes_to_others_where_the_contract_is_full() {
+fn held_conversation_is_requeued_if_remote_contract_is_full() {
     let (mut pair, [first, _]) = full_of_guests();
     pair.east.agent_says(first, "one moment");
     pair.east.hold(first).unwrap();

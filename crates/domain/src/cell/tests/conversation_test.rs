@@ -1,4 +1,4 @@
-//! The life of a conversation from first message to close.
+//! Tests for the conversation life cycle, from the first message to the close.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -11,7 +11,7 @@ use crate::ids::*;
 use crate::plan::WrapUpMode;
 
 #[test]
-fn concurrent_first_messages_of_one_customer_make_one_conversation() {
+fn concurrent_first_messages_create_one_conversation() {
     let mut floor = Floor::new();
     let opened: Vec<_> = (0..5)
         .map(|n| {
@@ -39,7 +39,7 @@ fn one_customer_on_two_accounts_has_two_conversations() {
 }
 
 #[test]
-fn a_conversation_goes_from_open_to_closed_with_its_whole_transcript() {
+fn full_life_cycle_keeps_transcript() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -51,7 +51,7 @@ fn a_conversation_goes_from_open_to_closed_with_its_whole_transcript() {
     let by = floor.owner_actor(id);
     floor.close_by(id, by).unwrap();
     assert!(matches!(floor.phase(id), Phase::WrapUp(_)));
-    assert_eq!(floor.used("ana"), 25, "after-contact work holds the units");
+    assert_eq!(floor.used("ana"), 25, "wrap-up still uses capacity");
     floor.finish(id).unwrap();
     assert!(matches!(floor.phase(id), Phase::Closed(_)));
     assert_eq!(floor.used("ana"), 0);
@@ -59,7 +59,7 @@ fn a_conversation_goes_from_open_to_closed_with_its_whole_transcript() {
 }
 
 #[test]
-fn a_conversation_may_open_without_a_text() {
+fn conversation_can_open_without_message() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("zoe");
     open.body = None;
@@ -68,7 +68,7 @@ fn a_conversation_may_open_without_a_text() {
     assert_eq!(
         floor.customer_says(opened.conversation, "hi").sequence,
         Sequence(2),
-        "after the notice"
+        "the message follows the greeting notice"
     );
 }
 
@@ -91,7 +91,7 @@ fn empty_and_oversized_messages_are_refused() {
 }
 
 #[test]
-fn unknown_conversations_queues_accounts_and_agents_are_refused_with_their_reason() {
+fn unknown_conversation_queue_account_or_agent_is_refused() {
     let mut floor = Floor::new();
     let unknown = ConversationId {
         cell: CELL,
@@ -130,7 +130,7 @@ fn unknown_conversations_queues_accounts_and_agents_are_refused_with_their_reaso
 }
 
 #[test]
-fn a_closed_conversation_takes_no_messages_and_a_later_open_makes_a_linked_episode() {
+fn closed_conversation_refuses_messages_and_next_open_links_to_it() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let first = floor.active("zoe");
@@ -147,7 +147,7 @@ fn a_closed_conversation_takes_no_messages_and_a_later_open_makes_a_linked_episo
 }
 
 #[test]
-fn after_the_hand_off_every_later_bot_reply_is_refused() {
+fn bot_replies_are_refused_after_hand_off() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("zoe");
     open.bot_first = true;
@@ -180,7 +180,7 @@ fn after_the_hand_off_every_later_bot_reply_is_refused() {
 }
 
 #[test]
-fn a_bots_time_does_not_count_as_waiting() {
+fn time_with_bot_does_not_count_as_waiting() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("zoe");
     open.bot_first = true;
@@ -220,7 +220,7 @@ fn a_stale_owner_epoch_is_refused_and_names_the_owner() {
 }
 
 #[test]
-fn every_change_of_who_may_speak_raises_the_owner_epoch() {
+fn every_ownership_change_raises_owner_epoch() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -228,7 +228,7 @@ fn every_change_of_who_may_speak_raises_the_owner_epoch() {
     floor.accept(id);
     seen.push(floor.epoch(id));
     floor.hold(id).unwrap();
-    assert_eq!(floor.epoch(id), seen[1], "a hold leaves the owner");
+    assert_eq!(floor.epoch(id), seen[1], "a hold does not change the owner");
     floor.resume(id).unwrap();
     let by = floor.owner_actor(id);
     floor
@@ -243,7 +243,7 @@ fn every_change_of_who_may_speak_raises_the_owner_epoch() {
 }
 
 #[test]
-fn a_full_queue_answers_with_its_text_and_a_retry_hint() {
+fn full_queue_refuses_with_text_and_retry_hint() {
     let mut floor =
         Floor::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
     floor.open("a");
@@ -263,7 +263,7 @@ fn a_full_queue_answers_with_its_text_and_a_retry_hint() {
 }
 
 #[test]
-fn a_paused_queue_answers_with_its_text() {
+fn paused_queue_refuses_with_text() {
     let mut floor = Floor::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().paused = true);
     let open = floor.open_command("b");
     let refused = floor.ask(Command::Open(open));
@@ -278,7 +278,7 @@ fn a_paused_queue_answers_with_its_text() {
 }
 
 #[test]
-fn nobody_staffed_is_a_state_with_text_and_not_an_error() {
+fn unstaffed_queue_opens_conversation_with_notice() {
     let mut floor = Floor::new();
     let open = floor.open_command("a");
     let opened = floor.opened(open);
@@ -302,7 +302,7 @@ fn nobody_staffed_is_a_state_with_text_and_not_an_error() {
 }
 
 #[test]
-fn the_intake_table_finds_the_queue_by_language_and_topic() {
+fn intake_rules_route_by_language_and_topic() {
     let german = LanguageId::new("de").unwrap();
     let rule = |language, topic: Option<&str>, to| crate::plan::IntakeRule {
         language,
@@ -321,7 +321,7 @@ fn the_intake_table_finds_the_queue_by_language_and_topic() {
 }
 
 #[test]
-fn a_customer_who_leaves_a_line_abandons_and_cancels_the_offer() {
+fn customer_close_before_accept_abandons_and_cancels_offer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -392,19 +392,19 @@ fn wrap_up_has_five_modes() {
 }
 
 #[test]
-fn a_customers_message_to_a_held_conversation_takes_the_agents_units_in_the_same_entry() {
+fn customer_message_resumes_held_conversation_atomically() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
     floor.hold(id).unwrap();
-    assert_eq!(floor.used("ana"), 0, "a hold frees the units");
+    assert_eq!(floor.used("ana"), 0, "a hold frees the capacity");
     floor.customer_says(id, "back again");
     assert!(matches!(floor.phase(id), Phase::Active(_)));
     assert_eq!(floor.used("ana"), 25);
 }
 
 #[test]
-fn a_held_conversation_whose_agent_is_full_goes_to_its_line_with_its_age_and_waits_for_that_agent()
+fn held_conversation_of_full_agent_is_requeued_for_that_agent()
 {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     floor.log_in("ana");
@@ -425,7 +425,7 @@ fn a_held_conversation_whose_agent_is_full_goes_to_its_line_with_its_age_and_wai
     assert!(reasons);
     assert!(
         floor.offered_to(held).is_none(),
-        "ben is free, but it is kept for ana"
+        "ben is available, but the conversation is exclusive to ana"
     );
     assert_eq!(floor.conversation(held).aged_from, aged_from);
     floor.close_by(other, supervisor()).unwrap();
@@ -434,7 +434,7 @@ fn a_held_conversation_whose_agent_is_full_goes_to_its_line_with_its_age_and_wai
 }
 
 #[test]
-fn a_resume_without_free_units_is_refused() {
+fn resume_without_capacity_is_refused() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     floor.log_in("ana");
     let held = floor.active("zoe");
@@ -451,7 +451,7 @@ fn a_resume_without_free_units_is_refused() {
 }
 
 #[test]
-fn remarks_are_numbered_apart_and_leave_the_transcript_as_it_is() {
+fn remarks_are_numbered_separately_from_transcript() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -484,7 +484,7 @@ fn remarks_are_numbered_apart_and_leave_the_transcript_as_it_is() {
 }
 
 #[test]
-fn a_full_conversation_goes_on_in_a_linked_episode_with_owner_units_and_dedup() {
+fn continuation_keeps_owner_capacity_and_deduplication() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -525,14 +525,14 @@ fn a_full_conversation_goes_on_in_a_linked_episode_with_owner_units_and_dedup() 
     assert_eq!(
         floor.ask(Command::Send(send)),
         Ok(Done::Sent(sent)),
-        "the same id again"
+        "the retry gets the original reply"
     );
     let later = floor.customer_says(id, "by the old name");
     assert_eq!(later.conversation, sent.conversation);
 }
 
 #[test]
-fn a_conversation_of_a_mebibyte_goes_on_in_a_linked_episode() {
+fn conversation_is_continued_at_one_mebibyte() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let text = "x".repeat(64 * 1_024);
@@ -544,12 +544,12 @@ fn a_conversation_of_a_mebibyte_goes_on_in_a_linked_episode() {
     assert_eq!(
         floor.line("sales"),
         [places[16]],
-        "the place in line goes with it"
+        "the continuation inherits the queue position"
     );
 }
 
 #[test]
-fn a_rating_is_taken_once_after_the_end() {
+fn rating_is_accepted_once_after_close() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let rate = |floor: &mut Floor, score| {

@@ -1,6 +1,7 @@
-//! Copies: a request that comes again.
-//! Promise: it has the first answer, and nothing is written or counted a second time.
-//! Not here: where answers are kept (`requests`).
+//! Property test helpers for retried requests.
+//!
+//! A retry must get the original reply and must not write or count anything again. The
+//! `idempotency` module stores the replies.
 
 use crate::cell::command::*;
 use crate::cell::event::Event;
@@ -8,7 +9,7 @@ use crate::cell::refusal::Refusal;
 use crate::cell::{Applied, State};
 use crate::ids::{CellTime, PlanVersion};
 
-/// A command with a request id, as it was first answered.
+/// A command that has a request ID, with the result of its first execution.
 pub(super) struct First {
     pub(super) command: Command,
     applied: Applied,
@@ -17,7 +18,8 @@ pub(super) struct First {
 }
 
 impl First {
-    /// `None` for what nobody sends again with its id, and for what was refused.
+    /// Records the entry for a later retry. Returns `None` if the command has no request ID or was
+    /// refused.
     pub(super) fn of(entry: &Entry, applied: &Applied, state: &State) -> Option<Self> {
         let has_id = !matches!(
             entry.command,
@@ -39,7 +41,7 @@ impl First {
     }
 }
 
-/// One of the last two dozen that there are.
+/// Returns the index of one of the 24 most recent retryable requests, if there are any.
 pub(super) fn pick_first(back: u8, firsts: &[Option<First>]) -> Option<usize> {
     let known: Vec<usize> = (0..firsts.len())
         .filter(|at| firsts[*at].is_some())
@@ -48,7 +50,7 @@ pub(super) fn pick_first(back: u8, firsts: &[Option<First>]) -> Option<usize> {
     known.len().checked_sub(back + 1).map(|at| known[at])
 }
 
-/// The same request again has the first answer, and nothing is written or counted.
+/// Asserts that a retry got the original reply and did not write or count anything.
 pub(super) fn check_copy(first: &First, done: &Applied, state: &State) {
     let of_agent = matches!(
         first.command,
@@ -61,11 +63,12 @@ pub(super) fn check_copy(first: &First, done: &Applied, state: &State) {
             | Command::ResumeQueue(_)
     );
     let young = state.now().since_ms(first.now) < crate::cell::requests::REQUEST_KEPT_MS;
-    // A plan may have taken the record away, with what it remembered.
+    // A new routing configuration may have removed the agent or queue, along with its idempotency
+    // records.
     if !young || (of_agent && state.meta().plan != first.plan) {
         return;
     }
-    // What has left answers from the archive.
+    // Retries for an archived conversation are answered from the archive instead.
     if !matches!(done.reply, Err(Refusal::LookAgain { .. })) {
         assert_eq!(done.reply, first.applied.reply, "{:?}", first.command);
     }
@@ -73,5 +76,5 @@ pub(super) fn check_copy(first: &First, done: &Applied, state: &State) {
         .events
         .iter()
         .find(|event| matches!(event, Event::ItemAdded { .. } | Event::Counted { .. }));
-    assert_eq!(changed, None, "a copy of {:?}", first.command);
+    assert_eq!(changed, None, "a retry of {:?} changed the state", first.command);
 }

@@ -1,4 +1,4 @@
-//! Claims about what agents cost whom another cell's customer gets.
+//! Tests for agent costs when a cell selects an agent for another cell's conversation.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::expression::Expression;
 use crate::ids::{CellTime, LogIndex};
 use crate::plan::{AgentCost, Pool, Residency, Urgency};
 
-/// A second costs the way to the west, and twenty more ana, who is there first.
+/// Returns a cell pair in which using the west cell costs 1 s and ana costs another 20 s. Signs ana
+/// in first, then `others`.
 fn with_ana(others: &[&str]) -> Pair {
     let mut pair = Pair::with(|plan| {
         plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
@@ -31,7 +32,8 @@ fn with_ana(others: &[&str]) -> Pair {
     pair
 }
 
-/// What the west is asked for a customer whose wait at home is worth so much.
+/// Returns the reserve request that the west cell receives for a new conversation with the given
+/// cost budget.
 fn asked(pair: &mut Pair, worth_ms: u64) -> Reserve {
     let conversation = pair.east.open("ann");
     let wish = Wish {
@@ -63,7 +65,8 @@ fn asked(pair: &mut Pair, worth_ms: u64) -> Reserve {
     }
 }
 
-/// It is to wait in the line there, where so much of its wait counts.
+/// Returns a normal priority for waiting in the other cell's queue, with `waited_ms` already
+/// credited.
 fn place(waited_ms: u64) -> Option<Place> {
     Some(Place {
         urgency: Urgency::Normal,
@@ -71,7 +74,7 @@ fn place(waited_ms: u64) -> Option<Place> {
     })
 }
 
-/// The agent who is given for it.
+/// Submits the request to the west cell and returns the reserved agent, if any.
 fn given(pair: &mut Pair, asked: Reserve) -> Option<String> {
     match pair.west.ask(Command::Reserve(asked)).unwrap() {
         Done::Claimed(ClaimAnswer::Reserved { agent, .. }) => Some(agent.to_string()),
@@ -81,7 +84,7 @@ fn given(pair: &mut Pair, asked: Reserve) -> Option<String> {
 }
 
 #[test]
-fn a_customer_of_another_cell_gets_the_cheapest_agent_and_none_who_costs_more_than_the_wait() {
+fn remote_request_gets_cheapest_agent_within_budget() {
     let given = |worth_ms, others: &[&str]| {
         let mut pair = with_ana(others);
         let asked = asked(&mut pair, worth_ms);
@@ -93,7 +96,7 @@ fn a_customer_of_another_cell_gets_the_cheapest_agent_and_none_who_costs_more_th
 }
 
 #[test]
-fn of_those_who_cost_the_least_the_first_is_given_and_nobody_who_is_passed_over() {
+fn cost_ties_go_to_first_agent_who_is_not_excluded() {
     let given = |passed_over: &[&str]| {
         let mut pair = with_ana(&["cem"]);
         pair.west.at += 1_000;
@@ -108,7 +111,7 @@ fn of_those_who_cost_the_least_the_first_is_given_and_nobody_who_is_passed_over(
 }
 
 #[test]
-fn who_waits_in_the_line_of_another_cell_gets_an_agent_once_the_wait_has_cost_as_much() {
+fn queued_remote_request_gets_agent_once_wait_covers_cost() {
     let mut pair = with_ana(&[]);
     let mut asked = asked(&mut pair, 30_000);
     asked.needs.place = place(5_000);
@@ -119,11 +122,11 @@ fn who_waits_in_the_line_of_another_cell_gets_an_agent_once_the_wait_has_cost_as
 }
 
 #[test]
-fn who_waits_in_the_line_of_another_cell_gets_an_agent_who_costs_less_in_another_group() {
+fn queued_remote_request_gets_agent_whose_reassignment_lowers_cost() {
     let mut pair = Pair::with(|plan| {
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
         sales.costs = vec![AgentCost {
-            agents: Expression::compile("pool == \"floor\"").unwrap(),
+            agents: Expression::compile("pool == \"frontline\"").unwrap(),
             ms: 20_000,
         }];
     });
@@ -146,7 +149,7 @@ fn who_waits_in_the_line_of_another_cell_gets_an_agent_who_costs_less_in_another
 }
 
 #[test]
-fn a_replica_that_has_just_loaded_its_state_gives_nobody_sooner_than_the_others() {
+fn restored_replica_reserves_no_earlier_than_others() {
     let mut pair = with_ana(&[]);
     let mut asked = asked(&mut pair, 30_000);
     asked.needs.place = place(5_000);
@@ -160,7 +163,7 @@ fn a_replica_that_has_just_loaded_its_state_gives_nobody_sooner_than_the_others(
         .map(|slots| slots.in_line.len());
     assert_eq!(in_line, Some(1));
     let mut loaded = Cell::from_parts(west.cell.freeze().parts()).unwrap();
-    // The wait has cost as much as she does by now, and nothing else has changed.
+    // The wait now covers ana's cost, but nothing else has changed.
     west.at += 16_000;
     let entry = Entry {
         at: CellTime(west.at),
@@ -173,7 +176,7 @@ fn a_replica_that_has_just_loaded_its_state_gives_nobody_sooner_than_the_others(
 }
 
 #[test]
-fn other_cells_are_told_what_the_cheapest_idle_agent_costs() {
+fn cell_load_reports_cost_of_cheapest_idle_agent() {
     let told = |others: &[&str]| {
         let pair = with_ana(others);
         let (queue, channel) = (queue("sales"), channel("web"));

@@ -1,4 +1,4 @@
-//! Counters of the floor are folds of the log.
+//! Tests for queue statistics, which are derived entirely from the log.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -6,7 +6,7 @@ use crate::cell::derived::Gauges;
 use crate::ids::CellTime;
 
 #[test]
-fn gauges_follow_each_conversation() {
+fn gauges_track_conversation_phases() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 75);
     floor.log_in("ana");
     let a = floor.active("a");
@@ -32,13 +32,13 @@ fn gauges_follow_each_conversation() {
 }
 
 #[test]
-fn answers_and_abandons_are_counted_against_the_threshold_of_the_queue() {
+fn answers_and_abandons_are_counted_against_service_level_threshold() {
     let mut floor = Floor::new();
     floor.open("quick");
     floor.at += 4_000;
     floor.log_in("ana");
     let quick = floor.line("sales").first().copied();
-    assert!(quick.is_none(), "offered at once");
+    assert!(quick.is_none(), "the conversation is offered immediately");
     let ids: Vec<_> = floor
         .state()
         .conversations()
@@ -72,12 +72,13 @@ fn answers_and_abandons_are_counted_against_the_threshold_of_the_queue() {
         (totals.answer_wait_ms, totals.answer_wait_ms_max),
         (4_000 + 20_999, 20_999)
     );
-    // (4), the default: answered in / (answered + abandoned after the threshold) = 1 / 3.
+    // The default service level (definition 4) is answered in time / (answered + abandoned after
+    // the threshold) = 1 / 3.
     assert_eq!(floor.queue_view("sales").service_level_bp, Some(3_333));
 }
 
 #[test]
-fn a_bad_half_hour_shows_whatever_lies_behind_it_and_is_forgotten_after_it() {
+fn recent_stats_cover_only_last_half_hour() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     for customer in ["a", "b", "c"] {
@@ -101,7 +102,7 @@ fn a_bad_half_hour_shows_whatever_lies_behind_it_and_is_forgotten_after_it() {
 }
 
 #[test]
-fn counters_go_on_where_they_were_when_another_node_leads() {
+fn counters_survive_leader_change() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let first = floor.active("a");
@@ -116,7 +117,7 @@ fn counters_go_on_where_they_were_when_another_node_leads() {
 }
 
 #[test]
-fn a_requeue_after_an_answer_is_not_a_second_answer() {
+fn accept_after_requeue_is_not_a_second_answer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -127,7 +128,7 @@ fn a_requeue_after_an_answer_is_not_a_second_answer() {
 }
 
 #[test]
-fn the_first_response_is_counted_from_the_opening() {
+fn first_response_time_counts_from_open() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -142,7 +143,7 @@ fn the_first_response_is_counted_from_the_opening() {
 }
 
 #[test]
-fn handle_time_is_work_and_after_contact_work_without_time_on_hold() {
+fn handle_time_includes_wrap_up_and_excludes_hold() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -163,7 +164,7 @@ fn handle_time_is_work_and_after_contact_work_without_time_on_hold() {
 }
 
 #[test]
-fn two_clocks_are_kept() {
+fn queue_wait_and_total_age_are_tracked_separately() {
     let mut floor = Floor::new();
     let id = floor.open("a");
     floor.at += 30_000;
@@ -176,18 +177,18 @@ fn two_clocks_are_kept() {
     assert_eq!(
         floor.state().totals(&queue("billing")).answer_wait_ms,
         5_000,
-        "since entering this queue"
+        "the wait counts from entering this queue"
     );
     let found = floor.conversation(id);
     assert_eq!(
         floor.cell.now().since_ms(found.created_at),
         35_000,
-        "since creation"
+        "the age counts from creation"
     );
 }
 
 #[test]
-fn the_longest_wait_is_that_of_the_head() {
+fn longest_wait_is_that_of_queue_head() {
     let mut floor = Floor::new();
     floor.open("a");
     floor.at += 5_000;
@@ -197,7 +198,7 @@ fn the_longest_wait_is_that_of_the_head() {
 }
 
 #[test]
-fn the_longest_wait_is_that_of_whoever_entered_this_queue_first() {
+fn longest_wait_counts_from_entering_this_queue() {
     let mut floor = Floor::new();
     let moved = floor.open("a");
     floor.at += 60_000;
@@ -208,7 +209,7 @@ fn the_longest_wait_is_that_of_whoever_entered_this_queue_first() {
         .unwrap();
     floor.at += 1_000;
     floor.apply(Command::tick());
-    assert_eq!(floor.line("billing"), [moved, waits], "with its full age");
+    assert_eq!(floor.line("billing"), [moved, waits], "the transferred conversation keeps its full age");
     let longest_wait_ms = |floor: &Floor| {
         let view = floor.queue_view("billing");
         view.longest_wait_ms
@@ -219,7 +220,7 @@ fn the_longest_wait_is_that_of_whoever_entered_this_queue_first() {
 }
 
 #[test]
-fn a_short_abandon_is_sooner_than_10_s_on_chat_and_5_s_on_voice() {
+fn short_abandon_threshold_is_10_s_on_chat_and_5_s_on_voice() {
     for (account, threshold_ms) in [("web", 10_000), ("voice", 5_000)] {
         for (waited_ms, short) in [(threshold_ms - 1, 1), (threshold_ms, 0)] {
             let mut floor = Floor::new();
@@ -237,7 +238,7 @@ fn a_short_abandon_is_sooner_than_10_s_on_chat_and_5_s_on_voice() {
 }
 
 #[test]
-fn exactly_20_s_are_within_20_s() {
+fn service_level_threshold_is_inclusive() {
     for (waited_ms, within) in [(20_000, 1), (20_001, 0)] {
         let mut floor = Floor::new();
         let answered = floor.open("zoe");
@@ -257,11 +258,11 @@ fn exactly_20_s_are_within_20_s() {
 }
 
 #[test]
-fn times_at_the_end_of_their_range_stop_the_sums_there() {
+fn time_totals_saturate() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let (one, two) = (floor.active("a"), floor.active("b"));
-    // Room for the wall clock, which is ahead.
+    // Leave headroom for the wall clock, which is ahead of cell time.
     floor.at = u64::MAX - (1 << 45);
     floor.agent_says(one, "hello");
     floor.agent_says(two, "hello");
@@ -274,7 +275,7 @@ fn times_at_the_end_of_their_range_stop_the_sums_there() {
 }
 
 #[test]
-fn agents_are_as_busy_as_the_units_that_they_hold_and_a_break_counts_with_what_is_left() {
+fn occupancy_counts_only_used_capacity_of_not_ready_agents() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.active("a");
@@ -290,7 +291,7 @@ fn agents_are_as_busy_as_the_units_that_they_hold_and_a_break_counts_with_what_i
 }
 
 #[test]
-fn the_longest_wait_of_each_site_is_told() {
+fn longest_wait_is_reported_per_site() {
     let mut floor = Floor::new();
     let first = CellTime(floor.at);
     floor.open("a");

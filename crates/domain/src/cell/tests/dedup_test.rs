@@ -1,4 +1,4 @@
-//! The same request twice.
+//! Tests for request idempotency and message deduplication.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -7,7 +7,7 @@ use crate::cell::reply::Done;
 use crate::ids::*;
 
 #[test]
-fn the_same_message_id_gives_the_first_answer_and_changes_nothing_also_after_closing() {
+fn retried_message_gets_original_reply_even_after_close() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let send = floor.send_command(id, Actor::Customer, "once");
@@ -21,7 +21,7 @@ fn the_same_message_id_gives_the_first_answer_and_changes_nothing_also_after_clo
 }
 
 #[test]
-fn an_id_used_with_another_content_is_refused() {
+fn request_id_reused_with_different_content_is_refused() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let send = floor.send_command(id, Actor::Customer, "once");
@@ -40,7 +40,7 @@ fn an_id_used_with_another_content_is_refused() {
     let open = floor.open_command("yan");
     floor.opened(open.clone());
     let mut other = open;
-    other.display_name = "Somebody else".into();
+    other.display_name = "Another name".into();
     assert!(matches!(
         floor.ask(Command::Open(other)),
         Err(Refusal::RequestIdReused { .. })
@@ -48,7 +48,7 @@ fn an_id_used_with_another_content_is_refused() {
 }
 
 #[test]
-fn the_same_open_gives_the_first_answer_also_after_closing() {
+fn retried_open_gets_original_reply_even_after_close() {
     let mut floor = Floor::new();
     let open = floor.open_command("zoe");
     let first = floor.ask(Command::Open(open.clone()));
@@ -66,12 +66,12 @@ fn the_same_open_gives_the_first_answer_also_after_closing() {
     };
     assert_eq!(
         again.conversation, opened.conversation,
-        "known by its message two episodes later"
+        "the message ID identifies the retry even after a newer conversation opened"
     );
 }
 
 #[test]
-fn an_open_with_a_message_is_known_by_its_message_after_ten_minutes() {
+fn retried_open_is_recognized_by_message_id_after_ten_minutes() {
     let mut floor = Floor::new();
     let open = floor.open_command("zoe");
     let first = floor.opened(open.clone());
@@ -85,7 +85,7 @@ fn an_open_with_a_message_is_known_by_its_message_after_ten_minutes() {
 }
 
 #[test]
-fn the_same_id_of_another_principal_is_another_request() {
+fn request_ids_are_scoped_to_caller() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -101,7 +101,7 @@ fn the_same_id_of_another_principal_is_another_request() {
 }
 
 #[test]
-fn a_refusal_is_not_remembered_and_a_copy_is_judged_anew() {
+fn refusal_is_not_cached_and_retry_is_evaluated_again() {
     let mut floor =
         Floor::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
     let first = floor.open("a");
@@ -112,7 +112,7 @@ fn a_refusal_is_not_remembered_and_a_copy_is_judged_anew() {
 }
 
 #[test]
-fn a_full_table_refuses_with_a_hint_and_never_fills_another_side() {
+fn full_idempotency_table_refuses_only_that_caller_role() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -125,7 +125,7 @@ fn a_full_table_refuses_with_a_hint_and_never_fills_another_side() {
             body: Body::clear("n"),
         }))
     };
-    // The accept took the first row of our side.
+    // The accept already used the agent's first idempotency record.
     for n in 1..64 {
         floor.at += 1_000;
         let author = floor.owner_actor(id);
@@ -145,7 +145,7 @@ fn a_full_table_refuses_with_a_hint_and_never_fills_another_side() {
 }
 
 #[test]
-fn a_copy_of_a_finished_act_gives_the_first_answer_though_the_epoch_has_passed() {
+fn retried_close_gets_original_reply_despite_stale_epoch() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -162,7 +162,7 @@ fn a_copy_of_a_finished_act_gives_the_first_answer_though_the_epoch_has_passed()
     assert_eq!(floor.ask(Command::Close(close)), first);
 }
 
-/// Writes until the conversation goes on in another one; that one.
+/// Sends messages until the conversation is continued, and returns the ID of the continuation.
 fn fill(floor: &mut Floor, id: ConversationId) -> ConversationId {
     let long = "x".repeat(65_536);
     loop {
@@ -174,7 +174,7 @@ fn fill(floor: &mut Floor, id: ConversationId) -> ConversationId {
 }
 
 #[test]
-fn a_message_id_is_known_two_continuations_later() {
+fn message_id_is_deduplicated_across_two_continuations() {
     let mut floor = Floor::new();
     let first = floor.open("zoe");
     let send = floor.send_command(first, Actor::Customer, "only once");
@@ -191,7 +191,7 @@ fn a_message_id_is_known_two_continuations_later() {
 }
 
 #[test]
-fn a_defect_through_an_old_id_sets_the_conversation_aside_in_which_it_goes_on() {
+fn defect_via_old_id_quarantines_the_continuation() {
     let mut floor = Floor::new();
     let first = floor.open("zoe");
     let second = fill(&mut floor, first);
@@ -202,7 +202,7 @@ fn a_defect_through_an_old_id_sets_the_conversation_aside_in_which_it_goes_on() 
 }
 
 #[test]
-fn an_offer_that_ends_by_continuing_lets_the_next_status_take_effect() {
+fn offer_ended_by_continuation_applies_next_status() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let first = floor.open("zoe");

@@ -1,4 +1,4 @@
-//! A planted panic sets one conversation aside and harms nothing else.
+//! Tests that an injected panic quarantines one conversation and affects nothing else.
 
 use super::support::*;
 use crate::cell::Cell;
@@ -21,7 +21,7 @@ fn named(floor: &mut Floor, customer: &str, name: &str) -> ConversationId {
 }
 
 #[test]
-fn a_panic_in_decide_quarantines_its_conversation_and_the_line_goes_on() {
+fn panic_in_decide_quarantines_only_its_conversation() {
     let mut floor = Floor::new();
     let sick = floor.open("a");
     let well = floor.open("b");
@@ -43,11 +43,11 @@ fn a_panic_in_decide_quarantines_its_conversation_and_the_line_goes_on() {
     assert!(floor.offered_to(well).is_some());
     let refused = floor.try_send(sick, Actor::Customer, "hello?");
     assert!(matches!(refused, Err(Refusal::MachineDefect { .. })));
-    assert_eq!(floor.texts(sick), ["hello"], "the transcript stays");
+    assert_eq!(floor.texts(sick), ["hello"], "the transcript is preserved");
 }
 
 #[test]
-fn a_panic_while_matching_quarantines_the_candidate_and_serves_the_next() {
+fn panic_in_matching_quarantines_candidate_and_serves_next() {
     let mut floor = Floor::new();
     let sick = named(&mut floor, "a", defects::IN_MATCHING);
     let well = floor.open("b");
@@ -57,7 +57,7 @@ fn a_panic_while_matching_quarantines_the_candidate_and_serves_the_next() {
 }
 
 #[test]
-fn a_wrong_set_of_free_agents_sets_the_candidate_aside_and_takes_no_units() {
+fn corrupt_available_agent_index_quarantines_candidate_without_taking_capacity() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
@@ -98,7 +98,7 @@ fn a_wrong_set_of_free_agents_sets_the_candidate_aside_and_takes_no_units() {
 }
 
 #[test]
-fn a_panic_in_a_deadline_takes_the_deadline_out_and_fires_the_next() {
+fn panic_in_deadline_removes_it_and_fires_next() {
     let mut floor = Floor::new();
     let sick = named(&mut floor, "a", defects::IN_DEADLINE);
     let well = floor.open("b");
@@ -111,7 +111,7 @@ fn a_panic_in_a_deadline_takes_the_deadline_out_and_fires_the_next() {
 }
 
 #[test]
-fn an_active_conversation_that_breaks_frees_its_units() {
+fn quarantine_frees_agent_capacity() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -122,7 +122,7 @@ fn an_active_conversation_that_breaks_frees_its_units() {
 }
 
 #[test]
-fn a_command_without_a_conversation_is_answered_alone() {
+fn panic_without_conversation_fails_only_that_command() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("a");
     open.display_name = defects::IN_DECIDE.into();
@@ -141,7 +141,7 @@ fn a_command_without_a_conversation_is_answered_alone() {
 }
 
 #[test]
-fn a_supervisor_releases_it_to_its_old_place_or_closes_it() {
+fn supervisor_can_unquarantine_to_old_position_or_close() {
     let mut floor = Floor::new();
     let sick = floor.open("a");
     floor.at += 1_000;
@@ -169,7 +169,8 @@ fn a_supervisor_releases_it_to_its_old_place_or_closes_it() {
     assert_ne!(next, sick);
 }
 
-/// Breaks a conversation; the refusal's events are in `floor.last`.
+/// Quarantines a conversation by injecting a panic. The resulting events are in the test cell's
+/// `last_events`.
 fn broken(floor: &mut Floor, id: ConversationId) {
     floor
         .try_send(id, Actor::Customer, defects::IN_DECIDE)
@@ -185,7 +186,7 @@ fn next_is_lunch(floor: &mut Floor) {
     floor.ask(Command::SetNextStatus(set)).unwrap();
 }
 
-/// Whether ana's desk was told that she has this conversation no more.
+/// Returns true if the last entry reported that the conversation lost its owner.
 fn owner_told(floor: &Floor, id: ConversationId) -> bool {
     floor.last.iter().any(|event| {
         matches!(event, Event::OwnerChanged { conversation, before: Some(_), owner: None, owner_epoch }
@@ -198,7 +199,7 @@ fn at_lunch(floor: &Floor) -> bool {
 }
 
 #[test]
-fn an_offered_conversation_that_breaks_has_its_offer_rescinded_told_and_counted() {
+fn quarantine_rescinds_reports_and_counts_open_offer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("a");
@@ -216,7 +217,7 @@ fn an_offered_conversation_that_breaks_has_its_offer_rescinded_told_and_counted(
 }
 
 #[test]
-fn an_active_conversation_that_breaks_tells_its_owner_and_counts_the_work() {
+fn quarantine_notifies_owner_and_counts_handle_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -230,7 +231,7 @@ fn an_active_conversation_that_breaks_tells_its_owner_and_counts_the_work() {
 }
 
 #[test]
-fn a_held_conversation_that_breaks_tells_its_owner() {
+fn quarantine_on_hold_notifies_owner() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -241,7 +242,7 @@ fn a_held_conversation_that_breaks_tells_its_owner() {
 }
 
 #[test]
-fn after_contact_work_that_breaks_is_over_and_counted() {
+fn quarantine_ends_and_counts_wrap_up() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("a");
@@ -257,7 +258,7 @@ fn after_contact_work_that_breaks_is_over_and_counted() {
 }
 
 #[test]
-fn a_bots_conversation_that_breaks_is_the_bots_no_more() {
+fn quarantine_fences_the_bot() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("a");
     open.bot_first = true;
@@ -270,7 +271,7 @@ fn a_bots_conversation_that_breaks_is_the_bots_no_more() {
 }
 
 #[test]
-fn a_release_leaves_a_customer_who_is_gone_the_whole_time_again() {
+fn unquarantine_restarts_abandon_timeout() {
     let mut floor = Floor::new();
     let id = floor.open("a");
     floor

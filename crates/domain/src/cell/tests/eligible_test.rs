@@ -1,10 +1,10 @@
-//! Who may serve, who is asked first, and how more may serve what waits.
+//! Tests for agent eligibility, routing strategies and overflow.
 
 use super::support::*;
 use crate::expression::Expression;
 use crate::plan::*;
 
-/// The three agents stand ready, logged in one second after the other: ana, ben, cem.
+/// Returns a cell in which ana, ben and cem signed in as ready, in that order and one second apart.
 fn floor(change: impl FnOnce(&mut FloorPlan)) -> Floor {
     let mut floor = Floor::with(change);
     for name in ["ana", "ben", "cem"] {
@@ -15,14 +15,15 @@ fn floor(change: impl FnOnce(&mut FloorPlan)) -> Floor {
 }
 
 fn of<'p>(plan: &'p mut FloorPlan, name: &str) -> &'p mut AgentPlan {
-    plan.agents.get_mut(&agent(name)).expect("of the plan")
+    plan.agents.get_mut(&agent(name)).expect("the agent should be configured")
 }
 
 fn sales(plan: &mut FloorPlan) -> &mut QueuePlan {
-    plan.queues.get_mut(&queue("sales")).expect("of the plan")
+    plan.queues.get_mut(&queue("sales")).expect("the sales queue should be configured")
 }
 
-/// Who is asked for so many conversations, one after the other; nobody accepts meanwhile.
+/// Opens the given number of conversations and returns the agent that each was offered to. No offer
+/// is accepted.
 fn asked(floor: &mut Floor, conversations: usize) -> Vec<String> {
     let ask = |n| {
         let id = floor.open(&format!("customer-{n}"));
@@ -32,13 +33,13 @@ fn asked(floor: &mut Floor, conversations: usize) -> Vec<String> {
 }
 
 #[test]
-fn round_robin_asks_in_turn_whoever_was_idle_longest() {
+fn round_robin_rotates_starting_with_longest_idle() {
     let mut floor = floor(|plan| sales(plan).strategy = Strategy::RoundRobin);
     assert_eq!(asked(&mut floor, 5), ["ana", "ben", "cem", "ana", "ben"]);
 }
 
 #[test]
-fn best_skill_counts_the_levels_of_what_is_required_alone() {
+fn best_skill_considers_only_required_skills() {
     let mut floor = floor(|plan| {
         sales(plan).strategy = Strategy::BestSkill;
         sales(plan).requires = vec![Requirement::Skill(skill("law"), Level(2))];
@@ -47,7 +48,7 @@ fn best_skill_counts_the_levels_of_what_is_required_alone() {
         }
         of(plan, "ana").skills.insert(skill("tax"), Level(5));
     });
-    // Four chats fill an agent.
+    // Four chats use an agent's full capacity.
     let by = asked(&mut floor, 9);
     assert_eq!(
         by,
@@ -58,7 +59,7 @@ fn best_skill_counts_the_levels_of_what_is_required_alone() {
 }
 
 #[test]
-fn who_knows_most_is_asked_first_also_when_nobody_need_know_it_any_more() {
+fn most_skilled_agent_is_preferred_after_overflow_drops_requirement() {
     for strategy in [Strategy::BestSkill, Strategy::Weighted] {
         let mut floor = widening();
         let mut content = (**floor.state().plan().unwrap()).clone();
@@ -67,7 +68,7 @@ fn who_knows_most_is_asked_first_also_when_nobody_need_know_it_any_more() {
         let cem = of(&mut content, "cem");
         cem.skills.insert(skill("law"), Level(1));
         floor.adopt(2, content);
-        // Ben has been idle for longer and knows no law.
+        // Ben has been idle longer but lacks the law skill.
         floor.log_in("ben");
         floor.at += 1_000;
         floor.log_in("cem");
@@ -78,7 +79,7 @@ fn who_knows_most_is_asked_first_also_when_nobody_need_know_it_any_more() {
 }
 
 #[test]
-fn tiers_are_asked_in_order() {
+fn tiers_are_offered_in_order() {
     let mut floor = floor(|plan| {
         sales(plan).strategy = Strategy::TierOrder;
         of(plan, "ana").tier = 3;
@@ -89,7 +90,7 @@ fn tiers_are_asked_in_order() {
 }
 
 #[test]
-fn a_full_load_weighs_as_much_idle_time_as_the_plan_says() {
+fn weighted_strategy_trades_load_against_idle_time() {
     let weighted = |load_ms| {
         let mut floor = floor(|plan| {
             sales(plan).strategy = Strategy::Weighted;
@@ -97,14 +98,15 @@ fn a_full_load_weighs_as_much_idle_time_as_the_plan_says() {
         });
         asked(&mut floor, 4)
     };
-    // Ana has been idle for a second more than ben and two more than cem. A chat is a quarter of her load.
+    // Ana has been idle one second longer than ben and two longer than cem. A chat uses a quarter
+    // of her capacity.
     assert_eq!(weighted(3_000), ["ana", "ana", "ben", "ana"]);
     assert_eq!(weighted(0), ["ana", "ana", "ana", "ana"]);
     assert_eq!(weighted(60_000), ["ana", "ben", "cem", "ana"]);
 }
 
 #[test]
-fn sites_tiers_pools_and_conditions_keep_agents_out() {
+fn sites_tiers_pools_and_conditions_restrict_eligibility() {
     for kept_out in [
         Requirement::Sites([site("sha")].into()),
         Requirement::Tier(1),
@@ -126,7 +128,8 @@ fn sites_tiers_pools_and_conditions_keep_agents_out() {
     }
 }
 
-/// Law at 3 at first, at 2 after 30 s, nothing after 60 s; ana knows law at 2, ben none, nobody at 3.
+/// Returns a cell whose sales queue requires law at level 3, then level 2 after 30 s, then nothing
+/// after 60 s. Only ana has the skill, at level 2.
 fn widening() -> Floor {
     let law = |level| Requirement::Skill(skill("law"), Level(level));
     Floor::with(|plan| {
@@ -148,7 +151,7 @@ fn widening() -> Floor {
 }
 
 #[test]
-fn who_waits_is_offered_to_more_agents_step_by_step_and_keeps_place_and_age() {
+fn overflow_adds_agents_stepwise_and_keeps_position_and_age() {
     let mut floor = widening();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -159,31 +162,31 @@ fn who_waits_is_offered_to_more_agents_step_by_step_and_keeps_place_and_age() {
     floor.wait_ms(1);
     assert_eq!(floor.offered_to(first).as_deref(), Some("ana"));
     floor.decline(first).unwrap();
-    assert_eq!(floor.offered_to(first), None, "ben may not yet");
+    assert_eq!(floor.offered_to(first), None, "ben is not eligible yet");
     assert_eq!(floor.line("sales"), place);
     floor.wait_ms(30_000);
     let by = floor.offered_to(first);
-    assert!(by.is_some(), "everybody may after a minute");
+    assert!(by.is_some(), "every agent is eligible after a minute");
     assert_eq!(floor.conversation(first).aged_from, aged_from);
     assert_eq!(floor.conversation(first).widened, 2);
 }
 
 #[test]
-fn what_was_widened_stays_so_after_a_lapsed_offer_and_begins_anew_in_another_queue() {
+fn overflow_survives_expired_offer_and_resets_in_new_queue() {
     let mut floor = widening();
     floor.log_in("ana");
     let id = floor.open("zoe");
     floor.wait_ms(30_000);
     assert!(floor.offered_to(id).is_some());
     floor.wait_ms(20_000);
-    assert_eq!(floor.conversation(id).widened, 1, "the offer lapsed");
+    assert_eq!(floor.conversation(id).widened, 1, "an expired offer does not reset overflow");
     let target = crate::cell::command::Target::Queue(queue("billing"));
     floor.transfer(id, supervisor(), target).unwrap();
     assert_eq!(floor.conversation(id).widened, 0);
 }
 
 #[test]
-fn a_new_plan_s_steps_hold_for_who_waits_already() {
+fn new_overflow_steps_apply_to_waiting_conversations() {
     let mut floor = widening();
     floor.log_in("ben");
     let id = floor.open("zoe");
@@ -198,7 +201,7 @@ fn a_new_plan_s_steps_hold_for_who_waits_already() {
 }
 
 #[test]
-fn a_new_plan_keeps_out_nobody_who_could_serve_what_waits_and_lets_nobody_in_sooner() {
+fn new_config_neither_removes_eligible_agents_nor_overflows_early() {
     let law = |level| vec![Requirement::Skill(skill("law"), Level(level))];
     let step = |after_ms, requires| Widening {
         after_ms,
@@ -217,19 +220,19 @@ fn a_new_plan_keeps_out_nobody_who_could_serve_what_waits_and_lets_nobody_in_soo
         sales(&mut content).requires = law(4);
         sales(&mut content).widen = steps;
         floor.adopt(2, content);
-        assert_eq!(floor.offered_to(id), None, "ben knows no law");
+        assert_eq!(floor.offered_to(id), None, "ben lacks the law skill");
         floor.log_in("ana");
         assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
         floor.decline(id).unwrap();
         floor.not_ready("ana");
-        assert_eq!(floor.offered_to(id), None, "and still need not");
+        assert_eq!(floor.offered_to(id), None, "the law skill is still required");
         floor.wait_ms(30_000);
         assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
     }
 }
 
 #[test]
-fn an_older_conversation_is_served_first_whatever_step_it_is_at() {
+fn older_conversation_is_served_first_at_any_overflow_step() {
     let mut floor = widening();
     let old = floor.open("old");
     floor.wait_ms(30_000);
@@ -240,7 +243,7 @@ fn an_older_conversation_is_served_first_whatever_step_it_is_at() {
     assert_eq!(floor.offered_to(young), None);
 }
 
-/// Logs an agent in who has room for one chat.
+/// Signs in an agent who has capacity for one chat.
 fn of_one(floor: &mut Floor, name: &str) {
     let mut content = (**floor.state().plan().unwrap()).clone();
     of(&mut content, name).capacity = 25;
@@ -249,7 +252,7 @@ fn of_one(floor: &mut Floor, name: &str) {
 }
 
 #[test]
-fn another_cell_hears_of_idle_agents_for_the_step_that_its_work_is_at() {
+fn idle_slots_depend_on_overflow_step() {
     let mut floor = widening();
     floor.log_in("ana");
     floor.log_in("ben");

@@ -1,4 +1,4 @@
-//! Why a conversation waits and why an agent has no work.
+//! Tests for the explanations of why a conversation is waiting and why an agent is idle.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -10,14 +10,15 @@ use crate::plan::*;
 
 fn waits(floor: &Floor, id: ConversationId) -> Waits<'_> {
     let found = floor.conversation(id);
-    floor.state().waits(found).expect("it waits")
+    floor.state().waits(found).expect("the conversation should be waiting")
 }
 
 fn idle<'f>(floor: &'f Floor, name: &str) -> Idle<'f> {
-    floor.state().idle(&agent(name)).expect("is known")
+    floor.state().idle(&agent(name)).expect("the agent should exist")
 }
 
-/// Who is named with which reason.
+/// Returns each agent in the wait explanation with the exclusion reason and its remaining time in
+/// milliseconds.
 fn verdicts(floor: &Floor, id: ConversationId) -> Vec<(String, Option<Exclusion>, Option<u64>)> {
     let now = floor.state().now();
     let agents = waits(floor, id).agents;
@@ -38,7 +39,7 @@ fn needs_law(plan: &mut FloorPlan) {
 }
 
 #[test]
-fn a_conversation_waits_because_of_staffing_until_somebody_is_free() {
+fn wait_is_explained_by_staffing() {
     let mut floor = Floor::with(|plan| {
         needs_law(plan);
         plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
@@ -56,7 +57,7 @@ fn a_conversation_waits_because_of_staffing_until_somebody_is_free() {
     let law = Requirement::Skill(skill("law"), Level(2));
     assert_eq!(explained.requires, [law]);
     let counts = (explained.eligible, explained.logged_in, explained.line);
-    assert_eq!(counts, (1, 1, 1), "ben and cem lack it");
+    assert_eq!(counts, (1, 1, 1), "ben and cem lack the skill");
     let full = Some(Exclusion::AtCapacity);
     assert_eq!(verdicts(&floor, next), [("ana".to_owned(), full, None)]);
     let mut nobody = plan();
@@ -67,7 +68,7 @@ fn a_conversation_waits_because_of_staffing_until_somebody_is_free() {
 }
 
 #[test]
-fn each_agent_who_does_not_get_it_is_named_with_why_and_until_when() {
+fn excluded_agents_are_listed_with_reason_and_end_time() {
     let mut floor = Floor::new();
     for name in ["ana", "ben", "cem"] {
         floor.log_in(name);
@@ -89,7 +90,7 @@ fn each_agent_who_does_not_get_it_is_named_with_why_and_until_when() {
 }
 
 #[test]
-fn what_keeps_it_from_everybody_comes_before_who_is_free() {
+fn pause_and_quarantine_are_reported_before_availability() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.pause("sales").unwrap();
@@ -109,14 +110,14 @@ fn what_keeps_it_from_everybody_comes_before_who_is_free() {
 }
 
 #[test]
-fn what_waits_for_one_agent_says_for_whom() {
+fn wait_for_one_agent_names_that_agent() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
     let id = floor.open("zoe");
     floor.assign(id, "ana", true).unwrap();
     let for_ben = idle(&floor, "ben").work[0].why;
-    assert_eq!(for_ben, WorkWhy::KeptForOthers, "wherever ben is logged in");
+    assert_eq!(for_ben, WorkWhy::KeptForOthers, "the reason does not depend on ben being signed in here");
     floor.log_in("ben");
     let ana = agent("ana");
     let explained = waits(&floor, id);
@@ -125,12 +126,12 @@ fn what_waits_for_one_agent_says_for_whom() {
         [WaitCause::OwnLine(&ana), WaitCause::NobodyFree]
     );
     let named: Vec<_> = explained.agents.iter().map(|one| &one.agent.name).collect();
-    assert_eq!(named, [&ana], "nobody else is asked");
+    assert_eq!(named, [&ana], "no other agent is a candidate");
     assert_eq!(idle(&floor, "ben").work[0].why, WorkWhy::KeptForOthers);
 }
 
 #[test]
-fn an_agent_without_work_learns_what_lacks() {
+fn idle_explanation_names_missing_requirements() {
     let mut floor = Floor::with(needs_law);
     assert_eq!(
         idle(&floor, "ben").causes,
@@ -158,7 +159,7 @@ fn an_agent_without_work_learns_what_lacks() {
 }
 
 #[test]
-fn decisions_that_named_an_agent_are_found_newest_first_and_no_more_than_eight() {
+fn idle_explanation_lists_latest_eight_decisions_newest_first() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -185,7 +186,7 @@ fn decisions_that_named_an_agent_are_found_newest_first_and_no_more_than_eight()
 }
 
 #[test]
-fn an_explanation_is_bounded_whatever_there_is() {
+fn explanations_are_bounded() {
     let many = AGENTS_EXPLAINED_MAX + 6;
     let mut floor = Floor::with(|plan| {
         for n in 0..many {
@@ -215,7 +216,7 @@ fn an_explanation_is_bounded_whatever_there_is() {
 }
 
 #[test]
-fn a_receipt_names_the_first_four_who_could_have_had_it_and_each_of_them_hears_of_it() {
+fn routing_decision_lists_top_four_candidates_and_appears_in_their_explanations() {
     let names = ["ana", "ben", "cem", "dea", "eva"];
     let mut floor = Floor::with(|plan| {
         let more = names.map(|name| (agent(name), agent_plan(name, 100)));
@@ -244,7 +245,7 @@ fn a_receipt_names_the_first_four_who_could_have_had_it_and_each_of_them_hears_o
 }
 
 #[test]
-fn a_receipt_tells_an_agent_s_present_capacity_also_where_the_rank_is_the_same_as_before() {
+fn routing_decision_shows_current_capacity_when_rank_is_unchanged() {
     let with_capacity = |capacity| {
         let mut plan = plan();
         let rules = plan.queues.get_mut(&queue("sales")).unwrap();
@@ -255,7 +256,8 @@ fn a_receipt_tells_an_agent_s_present_capacity_also_where_the_rank_is_the_same_a
     };
     let mut floor = Floor::with(|plan| *plan = with_capacity(100));
     floor.log_in("ana");
-    // It waits on, so that those who are free for its kind of work are known all the time.
+    // This conversation keeps waiting, so the index of available agents for its routing class stays
+    // alive.
     let declined = floor.open("zoe");
     floor.decline(declined).unwrap();
     floor.adopt(2, with_capacity(50));

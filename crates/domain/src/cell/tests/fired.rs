@@ -1,6 +1,7 @@
-//! Which kinds of deadlines a tick has fired, told by what happened.
-//! Promise: read from the state before and the events, not from the index of deadlines.
-//! Not here: when something is due (`deadlines`).
+//! Property test helper that determines which kinds of deadline a tick fired.
+//!
+//! It uses only the previous state and the emitted events, so it is independent of the deadline
+//! index. The `deadlines` module computes when a deadline is due.
 
 use crate::cell::conversation::{Ending, Held, Phase};
 use crate::cell::event::{Event, Warning};
@@ -9,24 +10,24 @@ use crate::cell::transcript::{HoldReason, ItemKind, RequeueReason};
 use crate::cell::{Applied, State};
 use crate::ids::CellTime;
 
-/// Every kind of deadline that there is.
+/// The names of all kinds of deadline.
 pub(super) const KINDS: [&str; 13] = [
-    "an offer lapses",
-    "the first reply is warned of",
-    "the first reply is reclaimed",
-    "the owner is lost",
-    "silence is warned of",
-    "silence puts on hold",
-    "a customer who is gone abandons",
-    "a preference ends",
-    "a pass ends",
-    "a hold is over",
-    "wrap-up is over",
-    "what has ended is sealed",
-    "an agent's pause is over",
+    "offer expiry",
+    "first-reply warning",
+    "first-reply timeout",
+    "owner lost",
+    "customer idle warning",
+    "customer idle hold",
+    "abandon timeout",
+    "end of agent preference",
+    "end of agent exclusion",
+    "hold timeout",
+    "wrap-up timeout",
+    "conversation sealing",
+    "end of agent backoff",
 ];
 
-/// The kinds of deadlines that fired in this tick.
+/// Returns the kinds of deadline that fired in this tick.
 pub(super) fn fired(before: &State, done: &Applied) -> Vec<&'static str> {
     done.events
         .iter()
@@ -39,23 +40,23 @@ fn kind(before: &State, event: &Event) -> Option<&'static str> {
         Event::OfferEnded {
             outcome: OfferOutcome::Expired,
             ..
-        } => "an offer lapses",
+        } => "offer expiry",
         Event::Warned { warning, .. } => match warning {
-            Warning::FirstReply => "the first reply is warned of",
-            Warning::CustomerSilent => "silence is warned of",
-            Warning::OwnerLost => "the owner is lost",
+            Warning::FirstReply => "first-reply warning",
+            Warning::CustomerSilent => "customer idle warning",
+            Warning::OwnerLost => "owner lost",
         },
         Event::ItemAdded { item, .. } => return of_item(&item.kind),
         Event::Ended {
             how: Ending::Abandoned { .. },
             ..
-        } => "a customer who is gone abandons",
+        } => "abandon timeout",
         Event::Ended {
             how: Ending::HoldOver,
             ..
-        } => "a hold is over",
-        Event::PassesLapsed { .. } => "a pass ends",
-        Event::Sealed { .. } => "what has ended is sealed",
+        } => "hold timeout",
+        Event::PassesLapsed { .. } => "end of agent exclusion",
+        Event::Sealed { .. } => "conversation sealing",
         Event::PhaseChanged {
             conversation,
             phase,
@@ -70,7 +71,7 @@ fn kind(before: &State, event: &Event) -> Option<&'static str> {
                 let now = agent.pause(&pause.channel).map(|now| now.until);
                 pause.until > CellTime(0) && now == Some(CellTime(0))
             });
-            return ended.then_some("an agent's pause is over");
+            return ended.then_some("end of agent backoff");
         }
         _ => return None,
     })
@@ -80,27 +81,27 @@ fn of_item(kind: &ItemKind) -> Option<&'static str> {
     match kind {
         ItemKind::Requeued {
             reason: RequeueReason::NoFirstReply,
-        } => Some("the first reply is reclaimed"),
+        } => Some("first-reply timeout"),
         ItemKind::Requeued {
             reason: RequeueReason::AgentLost,
         }
         | ItemKind::Held {
             reason: HoldReason::AgentLost,
-        } => Some("the owner is lost"),
+        } => Some("owner lost"),
         ItemKind::Held {
             reason: HoldReason::CustomerSilent,
-        } => Some("silence puts on hold"),
+        } => Some("customer idle hold"),
         _ => None,
     }
 }
 
 fn of_change(was: &Phase, is: &Phase) -> Option<&'static str> {
     match (was, is) {
-        (Phase::WrapUp(_), Phase::Closed(_)) => Some("wrap-up is over"),
+        (Phase::WrapUp(_), Phase::Closed(_)) => Some("wrap-up timeout"),
         (Phase::Queued(was), Phase::Queued(is))
             if matches!(was.held, Held::For { .. }) && is.held == Held::No =>
         {
-            Some("a preference ends")
+            Some("end of agent preference")
         }
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! Agents whom a supervisor puts into another group for now.
+//! Tests for temporary reassignment of an agent's team, pool and skills by a supervisor.
 
 use super::pair::{Pair, to_guest};
 use super::support::*;
@@ -7,7 +7,7 @@ use crate::cell::refusal::Refusal;
 use crate::cell::reply::Reply;
 use crate::plan::{FloorPlan, Level, Pool, Requirement};
 
-/// Billing is for those who know refunds, which nobody does.
+/// Makes the billing queue require the refunds skill, which no agent has.
 fn billing_for_refunds(plan: &mut FloorPlan) {
     plan.skills.insert(skill("refunds"), "Refunds".into());
     let billing = plan.queues.get_mut(&queue("billing")).unwrap();
@@ -15,7 +15,7 @@ fn billing_for_refunds(plan: &mut FloorPlan) {
     plan.agents.get_mut(&agent("cem")).unwrap().team = "money".into();
 }
 
-/// Ana is logged in there.
+/// Returns a cell configured by `billing_for_refunds`, with ana signed in.
 fn floor() -> Floor {
     let mut floor = Floor::with(billing_for_refunds);
     floor.log_in("ana");
@@ -37,11 +37,11 @@ fn put(floor: &mut Floor, name: &str, group: Group) -> Reply {
         request_id,
         staff: staff(),
         group,
-        why: "a long line".into(),
+        why: "a long queue".into(),
     }))
 }
 
-/// The team, the pool and the skills by which queues know ana.
+/// Returns ana's effective team, pool and number of skills.
 fn known_by(floor: &Floor) -> (String, Pool, usize) {
     let ana = floor.state().agent(&agent("ana")).unwrap();
     let profile = &ana.profile;
@@ -53,7 +53,7 @@ fn as_planned() -> (String, Pool, usize) {
 }
 
 #[test]
-fn an_agent_who_is_put_into_another_group_gets_its_work_at_once_until_the_login_ends() {
+fn reassignment_applies_immediately_and_ends_at_logout() {
     let mut floor = floor();
     let id = floor.open_in("max", "billing");
     assert_eq!(floor.offered_to(id), None);
@@ -69,11 +69,11 @@ fn an_agent_who_is_put_into_another_group_gets_its_work_at_once_until_the_login_
     floor.ask(Command::LogOut(log_out)).unwrap();
     floor.log_in("ana");
     assert_eq!(known_by(&floor), as_planned());
-    assert_eq!(floor.offered_to(id), None, "she knows no refunds again");
+    assert_eq!(floor.offered_to(id), None, "ana no longer has the refunds skill");
 }
 
 #[test]
-fn who_is_put_into_another_group_is_passed_work_of_other_cells_for_it() {
+fn reassigned_agent_can_receive_cross_cell_transfers() {
     let mut pair = Pair::with(billing_for_refunds);
     pair.west.log_in("ana");
     put(&mut pair.west, "ana", refunds(2)).unwrap();
@@ -86,7 +86,7 @@ fn who_is_put_into_another_group_is_passed_work_of_other_cells_for_it() {
 }
 
 #[test]
-fn a_group_that_changes_nothing_and_the_next_floor_plan_put_the_agent_back() {
+fn empty_assignment_or_new_config_clears_reassignment() {
     let mut floor = floor();
     put(&mut floor, "ana", refunds(2)).unwrap();
     put(&mut floor, "ana", Group::default()).unwrap();
@@ -100,7 +100,7 @@ fn a_group_that_changes_nothing_and_the_next_floor_plan_put_the_agent_back() {
 }
 
 #[test]
-fn nobody_is_moved_out_of_an_outsourcers_contract_or_into_it() {
+fn agent_cannot_be_reassigned_into_or_out_of_outsourcer_pool() {
     let mut floor = Floor::with(|plan| {
         let ana = plan.agents.get_mut(&agent("ana")).unwrap();
         ana.pool = Pool::Outsourcer;
@@ -128,7 +128,7 @@ fn nobody_is_moved_out_of_an_outsourcers_contract_or_into_it() {
 }
 
 #[test]
-fn nobody_is_put_into_a_group_who_is_not_there_or_for_a_skill_that_no_plan_knows() {
+fn reassignment_refuses_signed_out_agent_and_unknown_skill_or_team() {
     let mut floor = floor();
     let away = Refusal::AgentNotLoggedIn {
         agent: agent("ben"),
@@ -141,7 +141,7 @@ fn nobody_is_put_into_a_group_who_is_not_there_or_for_a_skill_that_no_plan_knows
     let refused = put(&mut floor, "ana", unknown).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the floor plan has no skill \"refnuds\"; did you mean \"refunds\"?"
+        "the routing configuration has no skill \"refnuds\"; did you mean \"refunds\"?"
     );
     let mistyped = Group {
         team: "mony".into(),
@@ -150,13 +150,13 @@ fn nobody_is_put_into_a_group_who_is_not_there_or_for_a_skill_that_no_plan_knows
     let refused = put(&mut floor, "ana", mistyped).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the floor plan has no team \"mony\"; did you mean \"money\"?"
+        "the routing configuration has no team \"mony\"; did you mean \"money\"?"
     );
     assert_eq!(known_by(&floor), as_planned());
 }
 
 #[test]
-fn a_second_move_leaves_what_it_does_not_name_as_the_first_has_made_it() {
+fn second_reassignment_merges_with_first() {
     let mut floor = floor();
     put(&mut floor, "ana", refunds(2)).unwrap();
     let back_to_the_floor = Group {

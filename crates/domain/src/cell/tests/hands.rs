@@ -1,6 +1,7 @@
-//! A supervisor's hands in tests: acts in sentences, and random ones.
-//! Promise: each act carries a reason, so that what is recorded can be looked for.
-//! Not here: claims (`staff_test`, `pause_test`, the property test).
+//! Test helpers for supervisor actions, both scripted and random.
+//!
+//! The scripted actions carry a reason so that tests can look for it in the records. The assertions
+//! are in `supervisor_test`, `pause_test` and `property_test`.
 
 use super::support::*;
 use crate::cell::agent::Shift;
@@ -55,7 +56,8 @@ impl Floor {
     }
 }
 
-/// Work taken from its agent, or an agent named for it; `a` and `b` choose.
+/// Builds a supervisor command that requeues the conversation or assigns it to agent `name`. The
+/// random values `a` and `b` select the variant.
 pub(super) fn supervised(
     floor: &mut Floor,
     (a, b): (u8, u8),
@@ -81,8 +83,8 @@ pub(super) fn supervised(
     })
 }
 
-/// One queue in four steps is paused; what is paused mostly goes on in the next such step, so that runs
-/// do not stand still.
+/// Builds a random pause, resume, overflow or shift command. One call in four pauses a queue. A
+/// paused queue is usually resumed by the next call, so that runs keep making progress.
 pub(super) fn steered(floor: &mut Floor, (a, b): (u8, u8)) -> Command {
     let names = ["sales", "billing"];
     let state = floor.state();

@@ -1,5 +1,7 @@
-//! Agents of another cell who are silent, gone or back: with work that they have, and with work on hold, for which they hold no
-//! slot by which their cell would tell of them.
+//! Tests for remote agents who become suspect, are lost, leave or return.
+//!
+//! They cover active and held conversations. A held conversation has no reservation, so the agent's
+//! cell does not report on the agent unless it is polled.
 
 use super::across_test::go_on_without;
 use super::pair::{Message, Pair, WEST};
@@ -11,7 +13,8 @@ use crate::cell::event::{Event, Warning};
 use crate::ids::*;
 use crate::plan::OnAgentLost;
 
-/// Queues of the east keep the work of a lost agent on hold; ana of the west had it, and is lost.
+/// Returns a cell pair in which ana in the west cell is lost and the east cell keeps her
+/// conversations on hold, one for each of `customers`.
 fn with_ana_lost(customers: &[&str]) -> (Pair, Vec<ConversationId>) {
     let mut pair = Pair::with(|plan| {
         for queue in plan.queues.values_mut() {
@@ -31,7 +34,8 @@ fn with_ana_lost(customers: &[&str]) -> (Pair, Vec<ConversationId>) {
     (pair, held)
 }
 
-/// Hears of the agent, asks for the units, and logs what was given.
+/// Exchanges enough messages for the east cell to poll the agent, request capacity and apply the
+/// reply.
 fn settle(pair: &mut Pair) {
     for _ in 0..3 {
         pair.talk();
@@ -40,13 +44,13 @@ fn settle(pair: &mut Pair) {
 }
 
 #[test]
-fn what_is_kept_for_a_lost_agent_of_another_cell_goes_on_as_soon_as_the_agent_is_back() {
+fn held_work_resumes_when_lost_remote_agent_returns() {
     let (mut pair, held) = with_ana_lost(&["ann", "bob"]);
     pair.east.customer_says(held[0], "are you there?");
     settle(&mut pair);
     assert!(
         matches!(pair.east.phase(held[0]), Phase::OnHold(_)),
-        "it is kept for her while she is away"
+        "the conversation stays on hold while ana is lost"
     );
     pair.west.lease("ana", LeaseState::Alive).unwrap();
     let asked = pair.due().remove(0);
@@ -56,7 +60,7 @@ fn what_is_kept_for_a_lost_agent_of_another_cell_goes_on_as_soon_as_the_agent_is
     settle(&mut pair);
     assert!(
         matches!(pair.east.phase(held[0]), Phase::OnHold(_)),
-        "she was back for a moment only"
+        "ana was lost again before the conversation resumed"
     );
     pair.west.lease("ana", LeaseState::Alive).unwrap();
     settle(&mut pair);
@@ -69,7 +73,7 @@ fn what_is_kept_for_a_lost_agent_of_another_cell_goes_on_as_soon_as_the_agent_is
 }
 
 #[test]
-fn what_was_kept_for_a_lost_agent_goes_to_its_line_when_the_agent_has_no_room_or_has_gone() {
+fn held_work_is_requeued_if_lost_remote_agent_is_full_or_gone() {
     let (mut pair, held) = with_ana_lost(&["ann"]);
     pair.west.lease("ana", LeaseState::Alive).unwrap();
     for customer in ["bob", "cat", "dan", "eve"] {
@@ -87,7 +91,8 @@ fn what_was_kept_for_a_lost_agent_goes_to_its_line_when_the_agent_has_no_room_or
     assert!(pair.is_settled());
 }
 
-/// Work that ana of the west has put on hold, after the customer or she herself wrote last.
+/// Returns a conversation that ana in the west cell has put on hold. The last message is hers if
+/// `answered` is true, and the customer's otherwise.
 fn held_by_ana(answered: bool) -> (Pair, ConversationId) {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
@@ -102,7 +107,7 @@ fn held_by_ana(answered: bool) -> (Pair, ConversationId) {
 }
 
 #[test]
-fn a_customer_whom_an_agent_of_another_cell_owes_an_answer_is_served_by_others_when_the_agent_has_left()
+fn held_conversation_awaiting_reply_is_requeued_when_remote_agent_leaves()
  {
     let (mut pair, id) = held_by_ana(false);
     pair.west.lease("ana", LeaseState::Gone).unwrap();
@@ -112,7 +117,7 @@ fn a_customer_whom_an_agent_of_another_cell_owes_an_answer_is_served_by_others_w
 }
 
 #[test]
-fn a_customer_whom_a_lost_agent_of_another_cell_owes_an_answer_is_served_by_others() {
+fn held_conversation_awaiting_reply_is_requeued_when_remote_agent_is_lost() {
     let (mut pair, id) = held_by_ana(false);
     pair.west.wait_ms(600_000);
     pair.west.lease("ana", LeaseState::Lost).unwrap();
@@ -122,9 +127,9 @@ fn a_customer_whom_a_lost_agent_of_another_cell_owes_an_answer_is_served_by_othe
 }
 
 #[test]
-fn what_is_the_customers_to_go_on_with_stays_with_the_agent_of_another_cell_after_a_new_login() {
+fn held_conversation_awaiting_customer_survives_remote_agents_new_login() {
     let (mut pair, id) = held_by_ana(true);
-    assert!(pair.is_settled(), "nobody is asked about");
+    assert!(pair.is_settled(), "no agent needs to be polled");
     pair.west.lease("ana", LeaseState::Gone).unwrap();
     settle(&mut pair);
     let session = pair.west.log_in("ana");
@@ -136,7 +141,7 @@ fn what_is_the_customers_to_go_on_with_stays_with_the_agent_of_another_cell_afte
 }
 
 #[test]
-fn each_queue_s_own_time_holds_for_a_silent_agent_of_another_cell_however_little_happens_there() {
+fn per_queue_lost_timeout_applies_to_remote_agent_in_quiet_cell() {
     let mut pair = Pair::with(|plan| {
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
         sales.timers.agent_lost_ms = 15_000;
@@ -162,7 +167,8 @@ fn each_queue_s_own_time_holds_for_a_silent_agent_of_another_cell_however_little
     }
 }
 
-/// How often the east tells of a lost owner when it is told once of everybody who is away.
+/// Delivers the pending absence reports once and returns the number of owner-lost warnings that the
+/// east cell emits.
 fn told_of_lost(pair: &mut Pair) -> usize {
     let mut due = pair.due();
     due.retain(|message| matches!(message, Message::Due(Due::Away(..))));
@@ -185,7 +191,7 @@ fn told_of_lost(pair: &mut Pair) -> usize {
 }
 
 #[test]
-fn an_owner_of_another_cell_who_is_lost_a_second_time_is_warned_of_a_second_time() {
+fn remote_owner_lost_twice_triggers_two_warnings() {
     let mut pair = Pair::with(|plan| {
         for queue in plan.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Notify;
@@ -199,16 +205,16 @@ fn an_owner_of_another_cell_who_is_lost_a_second_time_is_warned_of_a_second_time
         pair.west.lease("ana", LeaseState::Lost).unwrap();
         assert_eq!(told_of_lost(&mut pair), 1);
         settle(&mut pair);
-        assert_eq!(told_of_lost(&mut pair), 0, "it is the same loss");
+        assert_eq!(told_of_lost(&mut pair), 0, "the same loss must not be reported twice");
         pair.west.lease("ana", LeaseState::Alive).unwrap();
         settle(&mut pair);
         assert_eq!(pair.east.owner(id).as_deref(), Some("ana"));
-        assert!(pair.is_settled(), "nobody is asked about any more");
+        assert!(pair.is_settled(), "polling should have stopped");
     }
 }
 
 #[test]
-fn whoever_had_a_conversation_is_asked_first_when_agents_of_another_cell_are_back() {
+fn returning_remote_agents_are_preferred_for_their_conversations() {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
     let of_ana = pair.active("ann");
@@ -232,7 +238,7 @@ fn whoever_had_a_conversation_is_asked_first_when_agents_of_another_cell_are_bac
 }
 
 #[test]
-fn what_is_kept_for_an_agent_of_a_cell_that_is_gone_for_good_goes_to_others() {
+fn held_work_is_requeued_when_agents_cell_is_abandoned() {
     let (mut pair, held) = with_ana_lost(&["ann", "bob"]);
     go_on_without(&mut pair.east, WEST);
     for id in held {

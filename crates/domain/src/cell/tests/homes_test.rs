@@ -1,4 +1,5 @@
-//! A cell that knows its buckets opens nothing for a customer of another one.
+//! Tests for bucket ownership and for migrating regions and agents between cells. A cell with
+//! assigned buckets refuses to open conversations for customers of other buckets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use crate::control::buckets::Bucket;
 use crate::ids::*;
 use crate::plan::Pool;
 
-/// The buckets of these customers of the account `web`, of the region `fra`.
+/// Builds a command that assigns the buckets of these customers, on channel account `web` in region
+/// `fra`.
 fn buckets_of(customers: &[&str]) -> Command {
     let mut set = BucketSet::default();
     for name in customers {
@@ -33,7 +35,7 @@ fn elsewhere(floor: &mut Floor, customer: &str) -> bool {
 }
 
 #[test]
-fn an_open_for_a_bucket_of_another_cell_is_refused_with_a_retry_hint() {
+fn open_for_unowned_bucket_is_refused_with_retry_hint() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(MOVES_SINCE));
     floor.apply(buckets_of(&["zoe"]));
@@ -42,7 +44,7 @@ fn an_open_for_a_bucket_of_another_cell_is_refused_with_a_retry_hint() {
     floor.apply(buckets_of(&["yan"]));
     assert!(
         elsewhere(&mut floor, "yan"),
-        "what the control group says of a region that is known is old"
+        "a later assignment for a known region is stale and must be ignored"
     );
 }
 
@@ -58,7 +60,7 @@ fn taken(customers: &[&str], whole: bool) -> Command {
 }
 
 #[test]
-fn a_cell_that_has_given_a_region_goes_on_with_what_is_open_and_begins_nothing() {
+fn cell_that_handed_over_region_serves_only_open_conversations() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(MOVES_SINCE));
     floor.open("zoe");
@@ -71,7 +73,7 @@ fn a_cell_that_has_given_a_region_goes_on_with_what_is_open_and_begins_nothing()
     floor.apply(buckets_of(&["yan"]));
     assert!(
         elsewhere(&mut floor, "yan"),
-        "an older word changes nothing"
+        "a stale assignment must be ignored"
     );
     let parts = 0..floor.state().customer_parts();
     let busy = parts.flat_map(|part| floor.state().busy_customers(part, &site("fra")));
@@ -80,12 +82,12 @@ fn a_cell_that_has_given_a_region_goes_on_with_what_is_open_and_begins_nothing()
 }
 
 #[test]
-fn a_customer_who_may_have_something_open_elsewhere_begins_when_that_cell_has_said_no() {
+fn migrated_customer_can_open_once_previous_cell_clears_them() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(MOVES_SINCE));
     floor.apply(buckets_of(&[]));
     floor.apply(taken(&["zoe"], false));
-    assert!(elsewhere(&mut floor, "yan"), "somebody may be missing yet");
+    assert!(elsewhere(&mut floor, "yan"), "the list of active customers may still be incomplete");
     floor.apply(taken(&[], true));
     floor.open("yan");
     assert!(elsewhere(&mut floor, "zoe"));
@@ -98,7 +100,7 @@ fn a_customer_who_may_have_something_open_elsewhere_begins_when_that_cell_has_sa
     assert!(!first.existing);
     assert!(
         floor.apply(taken(&["zoe"], false)).events.is_empty(),
-        "a part that comes late sends nobody back"
+        "a late batch must be ignored"
     );
     let again = floor.open_command("zoe");
     assert_eq!(floor.opened(again).conversation, first.conversation);
@@ -110,13 +112,13 @@ fn give(floor: &mut Floor, seat: u64) {
 }
 
 #[test]
-fn an_agent_goes_to_another_cell_when_logged_out_and_comes_back_by_a_later_seat_alone() {
+fn agent_migrates_only_when_logged_out_and_returns_with_newer_placement() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(MOVES_SINCE));
     let session = floor.log_in("ana");
     give(&mut floor, 0);
     let record = |floor: &Floor| floor.state().agent(&agent("ana")).unwrap().clone();
-    assert_eq!(record(&floor).left_seat, None, "she is at work");
+    assert_eq!(record(&floor).left_seat, None, "ana is still signed in");
     let log_out = LogOut {
         agent: agent("ana"),
         request_id: floor.fresh(),
@@ -144,7 +146,7 @@ fn an_agent_goes_to_another_cell_when_logged_out_and_comes_back_by_a_later_seat_
 }
 
 #[test]
-fn outsourcers_of_one_contract_change_their_cell_together() {
+fn agents_of_one_contract_migrate_together() {
     let mut floor = Floor::with(|plan| {
         for name in ["ana", "ben"] {
             plan.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
@@ -159,7 +161,7 @@ fn outsourcers_of_one_contract_change_their_cell_together() {
         let free = floor.state().may_go(&asked).into_iter();
         free.map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     };
-    assert_eq!(free(&floor), ["cem"], "ana works by the contract of ben");
+    assert_eq!(free(&floor), ["cem"], "ana shares a contract with ben, who is signed in");
     let log_out = LogOut {
         agent: agent("ben"),
         request_id: floor.fresh(),
@@ -171,13 +173,13 @@ fn outsourcers_of_one_contract_change_their_cell_together() {
 }
 
 #[test]
-fn a_cell_that_was_told_nothing_holds_everybody() {
+fn cell_without_bucket_assignment_accepts_all_customers() {
     let mut floor = Floor::new();
     assert!(!elsewhere(&mut floor, "zoe"));
 }
 
 #[test]
-fn buckets_that_the_cell_holds_already_change_nothing() {
+fn assigning_owned_buckets_is_a_no_op() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(MachineVersion(2)));
     floor.apply(buckets_of(&["zoe", "yan"]));

@@ -1,4 +1,5 @@
-//! Agents whose cell nobody hears; and cells of which one has lost a part of its log.
+//! Tests for remote agents whose cell is unreachable, and for reconciling two cells after one has
+//! lost part of its log.
 
 use super::across_random_test::{Run, play};
 use super::pair::{Pair, WEST};
@@ -10,10 +11,10 @@ use crate::ids::*;
 use crate::plan::OnAgentLost;
 
 const CASES: u32 = 60;
-/// How often each pair of cells loses something.
+/// Number of log losses simulated in each test case.
 const LOSSES: usize = 32;
 
-/// A customer of the east whom ana of the west has.
+/// Returns an active conversation of the east cell that ana in the west cell owns.
 fn served() -> (Pair, ConversationId) {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
@@ -23,7 +24,7 @@ fn served() -> (Pair, ConversationId) {
 }
 
 #[test]
-fn a_customer_whose_agent_s_cell_is_silent_is_served_by_others_after_the_time_of_the_queue() {
+fn conversation_is_requeued_after_lost_timeout_when_agents_cell_is_unreachable() {
     let (mut pair, id) = served();
     let late = pair.east.owner_actor(id);
     pair.west_silent_for(59_999);
@@ -37,16 +38,16 @@ fn a_customer_whose_agent_s_cell_is_silent_is_served_by_others_after_the_time_of
         matches!(refused, Err(Refusal::StaleSession { .. })),
         "{refused:?}"
     );
-    assert_eq!(pair.west.used("ana"), 25, "nobody has told her cell yet");
+    assert_eq!(pair.west.used("ana"), 25, "ana's cell has not received the release yet");
     pair.talk();
     assert_eq!(pair.west.used("ana"), 0);
     assert!(pair.is_settled());
     let ana = pair.west.state().agent(&agent("ana")).unwrap();
-    assert!(ana.channels.is_empty(), "she has missed nothing");
+    assert!(ana.channels.is_empty(), "no missed offer is counted against ana");
 }
 
 #[test]
-fn an_agent_who_still_writes_keeps_the_conversation_though_the_own_cell_is_silent() {
+fn active_agent_keeps_conversation_while_their_cell_is_unreachable() {
     let (mut pair, id) = served();
     let heard_at = pair.east.state().now();
     let silent = |pair: &Pair| {
@@ -64,7 +65,7 @@ fn an_agent_who_still_writes_keeps_the_conversation_though_the_own_cell_is_silen
 }
 
 #[test]
-fn an_offer_to_an_agent_of_a_silent_cell_is_taken_back_and_counts_for_nobody() {
+fn offer_is_rescinded_without_a_miss_when_agents_cell_is_unreachable() {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
     let id = pair.offered("ann");
@@ -76,7 +77,7 @@ fn an_offer_to_an_agent_of_a_silent_cell_is_taken_back_and_counts_for_nobody() {
 }
 
 #[test]
-fn what_a_queue_keeps_for_a_lost_agent_goes_on_when_the_silent_cell_is_back() {
+fn held_work_resumes_when_unreachable_cell_returns() {
     let mut pair = Pair::with(|plan| {
         for queue in plan.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Hold;
@@ -93,7 +94,8 @@ fn what_a_queue_keeps_for_a_lost_agent_goes_on_when_the_silent_cell_is_back() {
     assert!(matches!(pair.east.phase(id), Phase::Active(_)));
 }
 
-/// A customer of the east whom ana of the west has put on hold, after the customer or she herself wrote last.
+/// Returns a conversation of the east cell that ana in the west cell has put on hold. The last
+/// message is hers if `answered` is true, and the customer's otherwise.
 fn on_hold(mut pair: Pair, answered: bool) -> (Pair, ConversationId) {
     pair.west.log_in("ana");
     let id = pair.active("ann");
@@ -109,7 +111,7 @@ fn on_hold(mut pair: Pair, answered: bool) -> (Pair, ConversationId) {
 }
 
 #[test]
-fn who_waits_on_hold_for_an_agent_of_a_silent_cell_is_served_by_others() {
+fn held_conversation_awaiting_reply_is_requeued_when_agents_cell_is_unreachable() {
     let (mut pair, id) = on_hold(Pair::new(), false);
     let state = pair.east.state();
     assert!(state.in_common_with(WEST).is_empty() && state.waits_for(WEST));
@@ -121,7 +123,7 @@ fn who_waits_on_hold_for_an_agent_of_a_silent_cell_is_served_by_others() {
 }
 
 #[test]
-fn what_is_the_customer_s_to_go_on_with_or_kept_by_the_queue_stays_on_hold_while_a_cell_is_silent()
+fn hold_persists_while_cell_is_unreachable_if_awaiting_customer_or_by_policy()
 {
     let keeps = Pair::with(|plan| {
         for queue in plan.queues.values_mut() {
@@ -135,7 +137,7 @@ fn what_is_the_customer_s_to_go_on_with_or_kept_by_the_queue_stays_on_hold_while
     }
 }
 
-/// A cell goes on with what it had at an earlier moment.
+/// Rolls a cell back to an earlier snapshot and starts a new leader.
 fn go_back(floor: &mut Floor, then: &FrozenCell) {
     floor.cell = Cell::from_parts(then.parts()).unwrap();
     floor.index = floor.state().meta().applied.0;
@@ -147,14 +149,14 @@ fn go_back(floor: &mut Floor, then: &FrozenCell) {
 }
 
 #[test]
-fn an_agent_whose_cell_has_lost_the_slot_gives_the_conversation_back() {
+fn conversation_is_requeued_when_agents_cell_lost_the_reservation() {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
     let before = pair.west.state().freeze();
     let id = pair.active("ann");
     pair.differs = true;
     go_back(&mut pair.west, &before);
-    assert_eq!(pair.west.used("ana"), 0, "more would be given than fits");
+    assert_eq!(pair.west.used("ana"), 0, "the rollback dropped the reservation, so ana could be overbooked");
     pair.compare();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
     pair.talk();
@@ -164,7 +166,7 @@ fn an_agent_whose_cell_has_lost_the_slot_gives_the_conversation_back() {
 }
 
 #[test]
-fn units_are_free_that_a_cell_has_forgotten_also_where_it_counts_anew() {
+fn orphaned_reservation_is_released_even_if_request_numbers_restart() {
     for compares in [true, false] {
         let mut pair = Pair::new();
         pair.west.log_in("ana");
@@ -189,7 +191,8 @@ fn units_are_free_that_a_cell_has_forgotten_also_where_it_counts_anew() {
     }
 }
 
-/// Random steps, before and after both cells have gone on, again and again, from what each had at some moment of its own.
+/// Runs random steps, repeatedly rolls both cells back to different points and reconciles them,
+/// then runs the steps again. Returns the number of entries that reconciliation wrote.
 fn lose_parts(steps: &[(u8, u8, u8)]) -> usize {
     let mut run = Run::new();
     let mut moments = Vec::new();
@@ -220,12 +223,12 @@ fn lose_parts(steps: &[(u8, u8, u8)]) -> usize {
     }
     run.settle();
     run.pair.compare();
-    assert_eq!(run.pair.mended, 0, "they know the same again");
+    assert_eq!(run.pair.mended, 0, "the cells should be consistent again");
     mended
 }
 
 #[test]
-fn cells_agree_again_after_each_has_lost_another_part_of_its_log() {
+fn cells_reconcile_after_losing_different_log_suffixes() {
     let mended = play(CASES, 60..160, |steps| lose_parts(&steps));
-    assert!(mended > CASES as usize, "{mended} in all");
+    assert!(mended > CASES as usize, "too few reconciliation entries across all runs: {mended}");
 }

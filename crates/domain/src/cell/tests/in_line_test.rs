@@ -1,4 +1,4 @@
-//! Claims that wait for an agent in the line of another cell.
+//! Tests for remote agent requests that wait in another cell's queue.
 
 use super::pair::*;
 use super::support::*;
@@ -7,7 +7,8 @@ use crate::cell::command::*;
 use crate::ids::*;
 use crate::plan::Urgency;
 
-/// All work that ana can have, who is alone in the west.
+/// Returns a cell pair in which ana, the only agent in the west cell, is at capacity, along with
+/// her conversations.
 fn busy() -> (Pair, Vec<ConversationId>) {
     let mut pair = Pair::new();
     pair.west.log_in("ana");
@@ -20,7 +21,7 @@ fn busy() -> (Pair, Vec<ConversationId>) {
     (pair, work)
 }
 
-/// Ana has time for one more.
+/// Finishes one of ana's conversations so that she has capacity for another.
 fn finish(pair: &mut Pair, work: &mut Vec<ConversationId>) {
     let done = work.remove(0);
     let by = pair.west.owner_actor(done);
@@ -28,7 +29,7 @@ fn finish(pair: &mut Pair, work: &mut Vec<ConversationId>) {
     drop(pair.west.finish(done));
 }
 
-/// A customer of the east who waits in the west too.
+/// Opens a conversation in the east cell and queues a request for it in the west cell.
 fn in_line(pair: &mut Pair, customer: &str) -> ConversationId {
     let id = pair.east.open(customer);
     pair.claim_or_wait(id, true).unwrap();
@@ -41,7 +42,8 @@ fn is_asked(pair: &Pair) -> bool {
     due.any(|message| matches!(message, Message::Due(Due::Reserve(_))))
 }
 
-/// Everybody in the west works; bob waits there, and ann in the east.
+/// Queues ann in the east cell and bob in the west cell, a minute apart, while ana is at capacity.
+/// Then frees capacity for one of them.
 fn both_wait(ann_first: bool) -> (Pair, ConversationId, ConversationId) {
     let (mut pair, mut work) = busy();
     let early = ann_first.then(|| pair.east.open("ann"));
@@ -51,14 +53,14 @@ fn both_wait(ann_first: bool) -> (Pair, ConversationId, ConversationId) {
     let ann = early.unwrap_or_else(|| pair.east.open("ann"));
     pair.claim_or_wait(ann, true).unwrap();
     pair.talk();
-    assert!(is_asked(&pair), "it is asked for again");
+    assert!(is_asked(&pair), "a queued request is sent again");
     finish(&mut pair, &mut work);
     pair.talk();
     (pair, ann, bob)
 }
 
 #[test]
-fn where_nobody_is_free_whoever_has_waited_longest_is_next_whatever_the_cell() {
+fn longest_waiting_conversation_is_next_across_cells() {
     let (pair, ann, bob) = both_wait(false);
     assert_eq!(pair.east.offered_to(ann), None);
     assert_eq!(pair.west.offered_to(bob).as_deref(), Some("ana"));
@@ -68,7 +70,7 @@ fn where_nobody_is_free_whoever_has_waited_longest_is_next_whatever_the_cell() {
 }
 
 #[test]
-fn who_is_served_at_home_meanwhile_leaves_the_line_of_the_other_cell() {
+fn locally_served_conversation_leaves_remote_queue() {
     let (mut pair, mut work) = busy();
     let id = in_line(&mut pair, "ann");
     pair.east.log_in("ben");
@@ -78,31 +80,31 @@ fn who_is_served_at_home_meanwhile_leaves_the_line_of_the_other_cell() {
     finish(&mut pair, &mut work);
     assert!(
         pair.west.used("ana") < before,
-        "nobody waits for her any more"
+        "no request is waiting for ana anymore"
     );
     assert!(pair.is_settled());
 }
 
 #[test]
-fn a_new_floor_plan_has_it_ask_anew() {
+fn queued_request_is_resent_after_config_change() {
     let (mut pair, mut work) = busy();
     let id = in_line(&mut pair, "ann");
     pair.west.adopt(2, plan());
     let before = pair.west.used("ana");
     finish(&mut pair, &mut work);
-    assert!(pair.west.used("ana") < before, "it stands in no line");
+    assert!(pair.west.used("ana") < before, "the new configuration dropped the queued request");
     pair.talk();
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
 }
 
 #[test]
-fn whoever_is_moved_to_another_queue_leaves_the_line_for_the_first() {
+fn transfer_to_another_queue_cancels_queued_request() {
     let (mut pair, mut work) = busy();
     let id = in_line(&mut pair, "ann");
     let to = Target::Queue(queue("billing"));
     pair.east.transfer(id, supervisor(), to).unwrap();
     let before = pair.west.used("ana");
-    // Even an agent who was given before the west hears of it is not shown the work.
+    // Even if the west cell reserves an agent before it learns of the transfer, no offer is made.
     finish(&mut pair, &mut work);
     pair.talk();
     assert_eq!(pair.east.offered_to(id), None);
@@ -111,7 +113,7 @@ fn whoever_is_moved_to_another_queue_leaves_the_line_for_the_first() {
 }
 
 #[test]
-fn nobody_waits_where_nobody_will_come_free() {
+fn request_is_not_queued_if_no_agent_can_become_available() {
     for leave in [
         (|west| west.not_ready("ana")) as fn(&mut Floor),
         |west| drop(west.lease("ana", LeaseState::Lost)),
@@ -122,14 +124,14 @@ fn nobody_waits_where_nobody_will_come_free() {
         assert!(is_asked(&pair));
         leave(&mut pair.west);
         pair.talk();
-        assert!(!is_asked(&pair), "other cells can be asked");
+        assert!(!is_asked(&pair), "the request ends so that other cells can be tried");
         in_line(&mut pair, "bob");
         assert!(!is_asked(&pair));
     }
 }
 
 #[test]
-fn units_are_not_taken_for_a_cell_that_is_silent() {
+fn no_reservation_is_made_for_unrefreshed_request() {
     for (silent_ms, gets) in [(IN_LINE_HEARD_MS, true), (IN_LINE_HEARD_MS + 1, false)] {
         let (mut pair, mut work) = busy();
         in_line(&mut pair, "ann");
@@ -141,7 +143,7 @@ fn units_are_not_taken_for_a_cell_that_is_silent() {
 }
 
 #[test]
-fn who_is_asked_for_again_stays_at_the_same_place() {
+fn refreshed_request_keeps_queue_position() {
     let (mut pair, mut work) = busy();
     let [ann, bob] = ["ann", "bob"].map(|customer| in_line(&mut pair, customer));
     pair.west.at += IN_LINE_HEARD_MS;
@@ -154,7 +156,7 @@ fn who_is_asked_for_again_stays_at_the_same_place() {
 }
 
 #[test]
-fn a_long_line_for_one_queue_leaves_room_for_others() {
+fn queued_request_limit_is_per_queue() {
     let (mut pair, _) = busy();
     for n in 0..=IN_LINE_MAX {
         in_line(&mut pair, &format!("sales-{n}"));
@@ -171,7 +173,7 @@ fn a_long_line_for_one_queue_leaves_room_for_others() {
 }
 
 #[test]
-fn an_emergency_takes_the_last_place_in_a_full_line_and_is_served_first() {
+fn emergency_evicts_last_queued_request_and_is_served_first() {
     let (mut pair, mut work) = busy();
     let names = (0..IN_LINE_MAX).map(|n| format!("sales-{n}"));
     let normal: Vec<_> = names.map(|name| in_line(&mut pair, &name)).collect();
@@ -184,7 +186,7 @@ fn an_emergency_takes_the_last_place_in_a_full_line_and_is_served_first() {
     let urgent = pair.east.opened(open).conversation;
     pair.claim_or_wait(urgent, true).unwrap();
     pair.talk();
-    // Who has left the place hears of it when that cell is asked again.
+    // The east cell learns of the eviction when it next refreshes its requests.
     pair.talk();
     let stands = |id: &ConversationId| {
         let east = &pair.east;
@@ -197,7 +199,8 @@ fn an_emergency_takes_the_last_place_in_a_full_line_and_is_served_first() {
     assert_eq!(pair.east.offered_to(urgent).as_deref(), Some("ana"));
 }
 
-/// Ana works; ann of the east waits for her alone, as does bob of the west.
+/// Queues ann in the east cell and bob in the west cell, a minute apart. Both wait exclusively for
+/// ana, who is at capacity.
 fn both_wait_for_ana(ann_first: bool) -> (Pair, Vec<ConversationId>, [ConversationId; 2]) {
     let (mut pair, work) = busy();
     let early = ann_first.then(|| pair.east.open("ann"));
@@ -215,7 +218,7 @@ fn both_wait_for_ana(ann_first: bool) -> (Pair, Vec<ConversationId>, [Conversati
 }
 
 #[test]
-fn who_waits_for_one_agent_of_another_cell_stands_in_that_agents_own_line() {
+fn request_for_named_remote_agent_joins_their_personal_queue() {
     for ann_first in [true, false] {
         let (mut pair, mut work, [ann, bob]) = both_wait_for_ana(ann_first);
         let other = pair.west.open("zoe");
@@ -229,7 +232,7 @@ fn who_waits_for_one_agent_of_another_cell_stands_in_that_agents_own_line() {
 }
 
 #[test]
-fn nothing_is_logged_while_an_agent_of_another_cell_is_waited_for() {
+fn refreshing_queued_request_needs_no_log_entry() {
     let (pair, ..) = both_wait_for_ana(true);
     let west = pair.west.state();
     let answers = pair.due().into_iter().map(|message| match message {
@@ -241,10 +244,10 @@ fn nothing_is_logged_while_an_agent_of_another_cell_is_waited_for() {
 }
 
 #[test]
-fn who_waits_for_an_agent_of_another_cell_who_leaves_waits_for_anybody() {
+fn conversation_waits_for_any_agent_once_named_remote_agent_is_lost() {
     let (mut pair, _, [ann, _]) = both_wait_for_ana(true);
     pair.east.log_in("ben");
-    assert_eq!(pair.east.offered_to(ann), None, "she is still there");
+    assert_eq!(pair.east.offered_to(ann), None, "the conversation still waits for ana");
     pair.west.lease("ana", LeaseState::Lost).unwrap();
     pair.talk();
     assert_eq!(pair.east.offered_to(ann).as_deref(), Some("ben"));

@@ -1,4 +1,5 @@
-//! The door of a queue: opening hours, and rows of the intake table that go by what a customer writes.
+//! Tests for intake: opening hours, and intake rules that match on message text, language and
+//! customer attributes.
 
 use super::support::*;
 use crate::cell::command::{Command, Decided, Open, OutOfHours, Says};
@@ -10,7 +11,7 @@ use crate::plan::{
     AttributePlan, AttributeType, CustomerAttribute, FloorPlan, IntakeRule, Urgency, WordRule,
 };
 
-/// An opening while the leader's clock says that `sales` is closed.
+/// Builds an open command in which the leader has marked `sales` as outside its opening hours.
 fn at_night(floor: &mut Floor, customer: &str) -> Open {
     Open {
         closed: Some(Box::new(OutOfHours {
@@ -22,7 +23,7 @@ fn at_night(floor: &mut Floor, customer: &str) -> Open {
 }
 
 #[test]
-fn a_closed_queue_takes_nobody_new_and_says_when_it_opens() {
+fn closed_queue_refuses_new_conversations_with_opening_time() {
     let mut floor = Floor::new();
     let open = at_night(&mut floor, "zoe");
     assert_eq!(floor.state().queue_for(&open), Some(queue("sales")));
@@ -35,7 +36,7 @@ fn a_closed_queue_takes_nobody_new_and_says_when_it_opens() {
 }
 
 #[test]
-fn who_is_in_already_writes_on_and_a_bot_answers_at_any_time() {
+fn existing_and_bot_conversations_ignore_opening_hours() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let open = at_night(&mut floor, "zoe");
@@ -49,7 +50,7 @@ fn who_is_in_already_writes_on_and_a_bot_answers_at_any_time() {
 }
 
 #[test]
-fn the_hours_of_another_queue_do_not_matter() {
+fn opening_hours_of_other_queue_are_ignored() {
     let mut floor = Floor::new();
     let mut open = at_night(&mut floor, "zoe");
     open.queue = Some(queue("billing"));
@@ -57,7 +58,7 @@ fn the_hours_of_another_queue_do_not_matter() {
 }
 
 #[test]
-fn a_row_that_asks_for_words_fits_who_says_them_on_its_channel_by_the_plan_in_force() {
+fn keyword_rule_requires_matching_channel_and_config_version() {
     let mut floor = Floor::with(|plan| {
         let words = WordRule {
             keywords: vec!["invoice".into()],
@@ -84,16 +85,16 @@ fn a_row_that_asks_for_words_fits_who_says_them_on_its_channel_by_the_plan_in_fo
     assert_eq!(
         goes_to("web", Some((7, vec![0]))),
         "sales",
-        "of another plan"
+        "the match is for another configuration version"
     );
     assert_eq!(
         goes_to("app", Some((1, vec![0]))),
         "sales",
-        "on another channel"
+        "the rule is for another channel"
     );
 }
 
-/// `billing` is for good customers of Frankfurt who have ordered three times.
+/// Returns a cell that routes gold customers in Frankfurt with at least three orders to `billing`.
 fn for_good_customers() -> Floor {
     Floor::with(|plan| {
         let levels = ["gold", "silver"].map(str::to_owned).into();
@@ -124,7 +125,7 @@ fn known(name: &str, value: &str) -> CustomerAttribute {
 }
 
 #[test]
-fn a_row_may_join_what_it_asks_of_a_conversation() {
+fn intake_rule_can_combine_conditions() {
     let mut floor = Floor::with(|plan| {
         let declared = [
             ("level", AttributePlan::Listed(vec!["gold".to_owned()])),
@@ -150,7 +151,7 @@ fn a_row_may_join_what_it_asks_of_a_conversation() {
         ("en", "invoice", ("orders", "2"), "sales"),
         ("en", "survey", ("level", "gold"), "sales"),
         ("de", "invoice", ("level", "gold"), "sales"),
-        // The plan lists no such level.
+        // The routing configuration does not list this level.
         ("en", "invoice", ("level", "silver"), "sales"),
     ] {
         let mut open = floor.open_command(&format!("{language} {topic} {value}"));
@@ -163,7 +164,7 @@ fn a_row_may_join_what_it_asks_of_a_conversation() {
 }
 
 #[test]
-fn who_the_customer_is_finds_the_queue_and_stays_with_the_conversation() {
+fn customer_attributes_select_queue_and_are_stored() {
     let mut floor = for_good_customers();
     for (level, orders, goes_to) in [
         ("gold", "3", "billing"),
@@ -180,7 +181,7 @@ fn who_the_customer_is_finds_the_queue_and_stays_with_the_conversation() {
 }
 
 #[test]
-fn a_customer_is_taken_without_what_the_plan_does_not_declare_and_a_receipt_names_it() {
+fn undeclared_attribute_is_dropped_and_noted_in_routing_decision() {
     let mut floor = for_good_customers();
     for (name, value) in [("levle", "gold"), ("level", "golden"), ("orders", "many")] {
         let mut open = floor.open_command(&format!("{name} {value}"));
@@ -190,7 +191,7 @@ fn a_customer_is_taken_without_what_the_plan_does_not_declare_and_a_receipt_name
         assert_eq!(*found.attributes, [known("orders", "7")]);
         let told = found.receipts.iter().find_map(|one| one.ordered.as_ref());
         assert_eq!(*told.unwrap().why, *format!("{name} = {value}"));
-        // The same request after a plan that knows it is the same request.
+        // A retry is still recognized after a new configuration declares the attribute.
         let mut plan = FloorPlan::clone(floor.state().plan().unwrap());
         let any = AttributePlan::Any(AttributeType::Text);
         plan.attributes.insert(AttributeId::new(name).unwrap(), any);
@@ -204,7 +205,7 @@ fn a_customer_is_taken_without_what_the_plan_does_not_declare_and_a_receipt_name
 }
 
 #[test]
-fn more_than_a_conversation_keeps_of_a_customer_is_refused() {
+fn oversized_customer_attribute_is_refused() {
     let mut floor = for_good_customers();
     let mut open = floor.open_command("zoe");
     open.attributes = vec![known("level", &"x".repeat(129))];
@@ -216,7 +217,7 @@ fn more_than_a_conversation_keeps_of_a_customer_is_refused() {
 }
 
 #[test]
-fn the_companys_own_service_wins_over_all_else_and_what_it_leaves_out_stays() {
+fn routing_hook_overrides_only_the_fields_it_sets() {
     let mut floor = Floor::with(|plan| {
         plan.intake = vec![IntakeRule {
             urgency: Some(Urgency::Background),
@@ -256,17 +257,17 @@ fn the_companys_own_service_wins_over_all_else_and_what_it_leaves_out_stays() {
     assert_eq!(
         goes(None, says(Some("billing"), None, 5_000)),
         billing(Urgency::Background, 15_000),
-        "what the row gives goes with its queue"
+        "the rule's priority and boost apply when the hook picks the same queue"
     );
     assert_eq!(
         goes(None, says(Some("closed down"), None, 0)),
         billing(Urgency::Background, 10_000),
-        "a queue that the plan in force lacks"
+        "a queue that is not configured is ignored"
     );
 }
 
 #[test]
-fn a_row_for_a_language_fits_its_variants_as_browsers_name_them() {
+fn language_rule_matches_regional_variants() {
     let english = |text: &str| LanguageId::new(text).unwrap();
     let mut floor = Floor::with(|plan| {
         plan.intake = vec![IntakeRule {

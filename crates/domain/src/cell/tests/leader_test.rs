@@ -1,4 +1,5 @@
-//! A change of leader counts against nobody, and does not renew for ever.
+//! Tests that a leader change never penalizes agents or customers, and that repeated changes do not
+//! extend deadlines indefinitely.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -8,7 +9,7 @@ use crate::cell::refusal::Refusal;
 use crate::ids::*;
 
 #[test]
-fn cell_time_never_runs_back() {
+fn cell_time_never_decreases() {
     let mut floor = Floor::new();
     let before = floor.cell.now();
     floor.at -= 500;
@@ -17,7 +18,7 @@ fn cell_time_never_runs_back() {
 }
 
 #[test]
-fn a_leaders_start_gives_a_pending_offer_its_full_period_again_and_waiting_goes_on() {
+fn leader_change_restarts_offer_timeout_and_keeps_age() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -31,13 +32,13 @@ fn a_leaders_start_gives_a_pending_offer_its_full_period_again_and_waiting_goes_
     assert_ne!(
         floor.offer_ref(id).offer,
         offer,
-        "lapsed, and offered anew because nobody missed it"
+        "the offer expired and was made again because it did not count as missed"
     );
     assert_eq!(floor.conversation(id).aged_from, aged_from);
 }
 
 #[test]
-fn an_expiry_after_a_leader_change_is_no_miss() {
+fn expiry_after_leader_change_is_not_a_miss() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.open("zoe");
@@ -55,7 +56,7 @@ fn an_expiry_after_a_leader_change_is_no_miss() {
 }
 
 #[test]
-fn a_leaders_start_rewrites_no_deadline_and_an_early_one_is_put_back() {
+fn leader_change_reschedules_deadlines_lazily() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -70,7 +71,7 @@ fn a_leaders_start_rewrites_no_deadline_and_an_early_one_is_put_back() {
             .last
             .iter()
             .all(|event| matches!(event, Event::DeadlinePutBack { .. })),
-        "not a firing"
+        "the deadline is rescheduled instead of fired"
     );
     assert_eq!(
         floor.conversation(id).deadline,
@@ -79,7 +80,7 @@ fn a_leaders_start_rewrites_no_deadline_and_an_early_one_is_put_back() {
 }
 
 #[test]
-fn from_the_third_of_a_series_only_the_time_without_a_leader_is_added() {
+fn third_consecutive_leader_change_adds_only_leaderless_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.at += 60_000;
@@ -97,7 +98,7 @@ fn from_the_third_of_a_series_only_the_time_without_a_leader_is_added() {
             .filter(|event| matches!(event, Event::Alarm(Alarm::LeaderUnstable { .. })))
             .count()
     };
-    assert_eq!(alarms(&third.events), 1, "the third raises the alarm");
+    assert_eq!(alarms(&third.events), 1, "the third change raises the alarm");
     floor.wait_ms(5_000);
     let fourth = floor.leader_starts(300);
     assert_eq!(alarms(&fourth.events), 0, "once");
@@ -110,12 +111,12 @@ fn from_the_third_of_a_series_only_the_time_without_a_leader_is_added() {
     assert_eq!(
         floor.state().meta().leader.series,
         1,
-        "a quiet minute ends the series"
+        "a minute without a change ends the series"
     );
 }
 
 #[test]
-fn nobody_is_called_silent_within_three_heartbeats_of_a_leaders_start() {
+fn lease_cannot_expire_within_three_heartbeats_of_leader_change() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.leader_starts(0);
@@ -129,7 +130,7 @@ fn nobody_is_called_silent_within_three_heartbeats_of_a_leaders_start() {
 }
 
 #[test]
-fn a_customer_gone_before_a_leaders_start_gets_the_full_time_again() {
+fn leader_change_restarts_abandon_timeout() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.gone(id, false);
@@ -142,7 +143,7 @@ fn a_customer_gone_before_a_leaders_start_gets_the_full_time_again() {
 }
 
 #[test]
-fn after_a_restart_of_all_voters_the_wall_clock_adds_what_has_passed_at_most_a_day() {
+fn full_restart_adds_elapsed_wall_time_up_to_one_day() {
     let start = |floor: &mut Floor, wall_ms| {
         let started = LeaderStarted {
             wall_ms,
@@ -156,7 +157,7 @@ fn after_a_restart_of_all_voters_the_wall_clock_adds_what_has_passed_at_most_a_d
     let mut floor = Floor::new();
     floor.open("zoe");
     let wall_ms = floor.state().meta().wall_ms;
-    assert_eq!(start(&mut floor, wall_ms - 5_000), 0, "never negative");
+    assert_eq!(start(&mut floor, wall_ms - 5_000), 0, "cell time never decreases");
     assert_eq!(start(&mut floor, wall_ms + 3_600_000), 3_600_000);
     assert_eq!(
         start(&mut floor, wall_ms + 3_600_000 + 9 * 86_400_000),
@@ -165,7 +166,7 @@ fn after_a_restart_of_all_voters_the_wall_clock_adds_what_has_passed_at_most_a_d
 }
 
 #[test]
-fn what_cell_time_has_moved_by_itself_is_not_added_a_second_time() {
+fn full_restart_does_not_add_elapsed_cell_time_twice() {
     let mut floor = Floor::new();
     floor.open("zoe");
     let (before, wall_ms) = (floor.cell.now(), floor.state().meta().wall_ms);
@@ -179,7 +180,7 @@ fn what_cell_time_has_moved_by_itself_is_not_added_a_second_time() {
 }
 
 #[test]
-fn the_time_that_a_restart_of_all_adds_is_time_without_a_leader() {
+fn time_added_by_full_restart_counts_as_leaderless() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.at += 60_000;
@@ -204,7 +205,7 @@ fn the_time_that_a_restart_of_all_adds_is_time_without_a_leader() {
 }
 
 #[test]
-fn the_clients_epoch_is_untouched_by_a_change_of_leader() {
+fn leader_change_keeps_owner_epoch() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");

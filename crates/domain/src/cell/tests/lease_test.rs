@@ -1,4 +1,4 @@
-//! Agents who fall silent, are lost, come back or leave.
+//! Tests for agent leases: agents who become suspect, are lost, return or leave.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -14,7 +14,7 @@ fn on_lost(policy: OnAgentLost) -> Floor {
 }
 
 #[test]
-fn a_suspect_agent_loses_open_offers_at_once_and_gets_no_new_ones() {
+fn suspect_agent_loses_open_offers_and_gets_no_new_ones() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -27,7 +27,7 @@ fn a_suspect_agent_loses_open_offers_at_once_and_gets_no_new_ones() {
             .unwrap()
             .channels
             .is_empty(),
-        "no miss"
+        "a rescinded offer is not a miss"
     );
     floor.lease("ana", LeaseState::Alive).unwrap();
     assert!(floor.offered_to(id).is_some());
@@ -40,11 +40,11 @@ fn a_suspect_agent_keeps_active_conversations() {
     let id = floor.active("zoe");
     floor.lease("ana", LeaseState::Suspect).unwrap();
     assert_eq!(floor.owner(id).as_deref(), Some("ana"));
-    floor.agent_says(id, "the lease is courtesy, the epoch is the fence");
+    floor.agent_says(id, "I am still here");
 }
 
 #[test]
-fn a_lost_agents_conversation_is_requeued_with_its_age_and_the_customer_is_told() {
+fn lost_agents_conversation_is_requeued_with_age_and_notice() {
     let mut floor = on_lost(OnAgentLost::Requeue);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -59,23 +59,23 @@ fn a_lost_agents_conversation_is_requeued_with_its_age_and_the_customer_is_told(
     assert_eq!(floor.conversation(id).aged_from, aged_from);
     assert!(
         floor.try_send(id, late, "I am back").is_err(),
-        "fenced by the epoch"
+        "the owner epoch fences the lost agent"
     );
 }
 
 #[test]
-fn a_lost_agent_is_not_there_for_a_queue() {
+fn lost_agent_does_not_count_as_staffed() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let staffed = |floor: &Floor| floor.queue_view("sales").staffed;
     floor.lease("ana", LeaseState::Suspect).unwrap();
-    assert_eq!(staffed(&floor), 1, "a short silence is no absence");
+    assert_eq!(staffed(&floor), 1, "a suspect agent still counts as staffed");
     floor.lease("ana", LeaseState::Lost).unwrap();
     assert_eq!(staffed(&floor), 0);
 }
 
 #[test]
-fn the_lost_agent_gets_it_again_if_back_before_another_accept() {
+fn returning_agent_reclaims_conversation_before_another_accepts() {
     let mut floor = on_lost(OnAgentLost::Requeue);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -90,12 +90,12 @@ fn the_lost_agent_gets_it_again_if_back_before_another_accept() {
     assert_eq!(
         floor.offered_to(id).as_deref(),
         Some("ben"),
-        "others do not wait for a lost agent"
+        "the conversation does not wait for a lost agent"
     );
     floor.wait_ms(3_000);
     floor.lease("ana", LeaseState::Alive).unwrap();
     assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
-    assert_eq!(floor.used("ben"), 0, "whoever was asked is free for others");
+    assert_eq!(floor.used("ben"), 0, "ben's capacity is freed");
     floor.lease("ana", LeaseState::Lost).unwrap();
     assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
     floor.wait_ms(3_000);
@@ -103,12 +103,12 @@ fn the_lost_agent_gets_it_again_if_back_before_another_accept() {
     assert_eq!(
         floor.offered_to(id).as_deref(),
         Some("ben"),
-        "a client that comes and goes takes nobody's offers again and again"
+        "a flapping agent cannot repeatedly take offers from others"
     );
 }
 
 #[test]
-fn an_agent_who_is_back_takes_nothing_from_whom_a_supervisor_named_or_while_the_queue_rests() {
+fn returning_agent_does_not_reclaim_assigned_or_paused_work() {
     let lost = || {
         let mut floor = on_lost(OnAgentLost::Requeue);
         floor.log_in("ana");
@@ -126,7 +126,7 @@ fn an_agent_who_is_back_takes_nothing_from_whom_a_supervisor_named_or_while_the_
     floor.log_in("ben");
     floor.decline(id).unwrap();
     floor.assign(id, "ben", false).unwrap();
-    // A receipt tells of what the floor plan does not know of the customer.
+    // The undeclared attribute adds another routing decision after the assignment.
     let mut open = floor.open_command("zoe");
     open.attributes = vec![CustomerAttribute {
         name: "level".parse().unwrap(),
@@ -138,17 +138,17 @@ fn an_agent_who_is_back_takes_nothing_from_whom_a_supervisor_named_or_while_the_
 }
 
 #[test]
-fn by_policy_a_lost_agents_conversation_waits_for_the_agent() {
+fn hold_policy_keeps_conversation_for_lost_agent() {
     let mut floor = on_lost(OnAgentLost::Hold);
     floor.log_in("ana");
     let id = floor.active("zoe");
     floor.log_in("ben");
     floor.lease("ana", LeaseState::Lost).unwrap();
     assert!(matches!(floor.phase(id), Phase::OnHold(hold) if hold.reason == HoldReason::AgentLost));
-    floor.customer_says(id, "anybody there?");
+    floor.customer_says(id, "anyone there?");
     assert!(
         matches!(floor.phase(id), Phase::OnHold(_)),
-        "it waits for the agent, not for the customer"
+        "a customer message does not resume it while the agent is lost"
     );
     floor.lease("ana", LeaseState::Alive).unwrap();
     assert!(matches!(floor.phase(id), Phase::Active(_)));
@@ -159,7 +159,7 @@ fn by_policy_a_lost_agents_conversation_waits_for_the_agent() {
 }
 
 #[test]
-fn by_policy_a_lost_agents_conversation_is_only_reported_once() {
+fn notify_policy_warns_once_and_keeps_conversation() {
     let mut floor = on_lost(OnAgentLost::Notify);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -189,7 +189,7 @@ fn by_policy_a_lost_agents_conversation_is_only_reported_once() {
 }
 
 #[test]
-fn each_queue_has_its_own_time_until_an_agent_is_lost_for_it() {
+fn lost_timeout_is_per_queue() {
     let mut floor = Floor::with(|plan| {
         plan.queues
             .get_mut(&queue("sales"))
@@ -223,7 +223,7 @@ fn each_queue_has_its_own_time_until_an_agent_is_lost_for_it() {
     assert!(matches!(floor.phase(billing), Phase::Queued(_)));
 }
 
-/// A lease that the leader proposes because it cannot reach the agent's edge.
+/// Applies a lease change that the leader proposes because the agent's edge is unreachable.
 fn by_our_fault(floor: &mut Floor, name: &str, state: LeaseState) {
     let lease = Lease {
         agent: agent(name),
@@ -234,7 +234,8 @@ fn by_our_fault(floor: &mut Floor, name: &str, state: LeaseState) {
     floor.ask(Command::Lease(lease)).unwrap();
 }
 
-/// Ana with a conversation of a queue that waits `sales_ms` for its agent, and one of 100 s.
+/// Returns a cell in which ana has one conversation in `sales`, whose lost timeout is `sales_ms`,
+/// and one in `billing`, whose lost timeout is 100 s.
 fn two_queues(sales_ms: u64) -> (Floor, [ConversationId; 2]) {
     let mut floor = Floor::with(|plan| {
         for (name, ms) in [("sales", sales_ms), ("billing", 100_000)] {
@@ -254,7 +255,7 @@ fn two_queues(sales_ms: u64) -> (Floor, [ConversationId; 2]) {
 }
 
 #[test]
-fn an_agent_whose_site_is_down_is_lost_after_15_seconds_for_every_queue() {
+fn site_outage_loses_agent_after_15_seconds_for_every_queue() {
     let (mut floor, both) = two_queues(60_000);
     floor.wait_ms(6_000);
     by_our_fault(&mut floor, "ana", LeaseState::Suspect);
@@ -265,7 +266,7 @@ fn an_agent_whose_site_is_down_is_lost_after_15_seconds_for_every_queue() {
 }
 
 #[test]
-fn an_agent_who_is_suspect_early_by_our_fault_is_not_lost_early_once_the_edge_is_back() {
+fn early_suspicion_during_outage_does_not_shorten_lost_timeout() {
     let (mut floor, [sales, billing]) = two_queues(60_000);
     floor.wait_ms(6_000);
     by_our_fault(&mut floor, "ana", LeaseState::Suspect);
@@ -279,7 +280,7 @@ fn an_agent_who_is_suspect_early_by_our_fault_is_not_lost_early_once_the_edge_is
 }
 
 #[test]
-fn work_of_a_lost_agent_waits_no_longer_for_its_queue_once_the_site_is_down() {
+fn site_outage_cuts_short_remaining_lost_timeout() {
     let (mut floor, [sales, billing]) = two_queues(15_000);
     floor.wait_ms(15_000);
     floor.lease("ana", LeaseState::Lost).unwrap();
@@ -293,11 +294,11 @@ fn work_of_a_lost_agent_waits_no_longer_for_its_queue_once_the_site_is_down() {
     assert!(due(&floor));
     by_our_fault(&mut floor, "ana", LeaseState::Lost);
     assert_eq!(floor.owner(billing), None);
-    assert!(!due(&floor), "said once");
+    assert!(!due(&floor), "no further lease command is due");
 }
 
 #[test]
-fn reconnecting_never_turns_a_chosen_not_ready_into_ready() {
+fn reconnecting_keeps_not_ready_status() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
@@ -309,7 +310,7 @@ fn reconnecting_never_turns_a_chosen_not_ready_into_ready() {
 }
 
 #[test]
-fn an_agent_who_is_gone_leaves_nothing_behind() {
+fn gone_agent_releases_all_work() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let active = floor.active("a");
@@ -330,7 +331,7 @@ fn an_agent_who_is_gone_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_lease_of_another_session_is_void() {
+fn lease_for_other_session_is_ignored() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let lease = Lease {
@@ -347,7 +348,7 @@ fn a_lease_of_another_session_is_void() {
 }
 
 #[test]
-fn an_agent_lost_by_a_short_queues_time_keeps_the_work_of_a_longer_one_until_its_own() {
+fn lost_agent_keeps_work_of_queue_with_longer_timeout() {
     let mut floor = Floor::with(|plan| {
         let billing = plan.queues.get_mut(&queue("billing")).unwrap();
         billing.timers.agent_lost_ms = 15_000;
@@ -369,7 +370,7 @@ fn an_agent_lost_by_a_short_queues_time_keeps_the_work_of_a_longer_one_until_its
 }
 
 #[test]
-fn held_work_that_returns_respects_exclusive_channels_and_limits_by_count() {
+fn resuming_held_work_respects_exclusive_channels_and_count_limits() {
     type Change = fn(&mut ChannelPlan);
     let changes: [(Change, &str); 2] = [
         (|app| app.count_max = Some(1), "app"),
@@ -395,12 +396,12 @@ fn held_work_that_returns_respects_exclusive_channels_and_limits_by_count() {
         floor.adopt(2, stricter);
         floor.lease("ana", LeaseState::Alive).unwrap();
         let taken_up = [first, second].map(|id| matches!(floor.phase(id), Phase::Active(_)));
-        assert_eq!(taken_up, [true, false], "app beside {account}");
+        assert_eq!(taken_up, [true, false], "conversations on app and {account}");
     }
 }
 
 #[test]
-fn an_owner_lost_a_second_time_is_warned_of_a_second_time() {
+fn owner_lost_twice_triggers_two_warnings() {
     let mut floor = on_lost(OnAgentLost::Notify);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -423,7 +424,7 @@ fn an_owner_lost_a_second_time_is_warned_of_a_second_time() {
 }
 
 #[test]
-fn who_waits_on_hold_for_an_answer_is_served_by_others_when_the_agent_leaves() {
+fn held_conversation_awaiting_reply_is_requeued_when_agent_leaves() {
     for answered in [false, true] {
         let mut floor = Floor::new();
         floor.log_in("ana");
@@ -440,7 +441,7 @@ fn who_waits_on_hold_for_an_answer_is_served_by_others_when_the_agent_leaves() {
 }
 
 #[test]
-fn who_waits_on_hold_for_an_answer_is_served_by_others_after_the_queue_s_time_for_lost_agents() {
+fn held_conversation_awaiting_reply_is_requeued_after_lost_timeout() {
     let cases = [
         (OnAgentLost::Requeue, false, Some("ben")),
         (OnAgentLost::Requeue, true, None),
@@ -463,7 +464,7 @@ fn who_waits_on_hold_for_an_answer_is_served_by_others_after_the_queue_s_time_fo
 }
 
 #[test]
-fn who_waits_on_hold_for_an_agent_whose_site_is_down_is_served_by_others_after_15_seconds() {
+fn held_conversation_is_requeued_after_15_seconds_of_site_outage() {
     for (policy, next) in [
         (OnAgentLost::Requeue, Some("ben")),
         (OnAgentLost::Hold, None),
@@ -480,7 +481,7 @@ fn who_waits_on_hold_for_an_agent_whose_site_is_down_is_served_by_others_after_1
 }
 
 #[test]
-fn who_waits_on_hold_waits_no_longer_for_a_lost_agent_once_the_site_is_down() {
+fn site_outage_cuts_short_lost_timeout_of_held_conversation() {
     let mut floor = Floor::with(|plan| {
         let billing = plan.queues.get_mut(&queue("billing")).unwrap();
         billing.timers.agent_lost_ms = 15_000;
@@ -501,7 +502,7 @@ fn who_waits_on_hold_waits_no_longer_for_a_lost_agent_once_the_site_is_down() {
 }
 
 #[test]
-fn an_agent_who_is_back_in_time_keeps_what_is_on_hold() {
+fn agent_who_returns_in_time_keeps_held_conversation() {
     let mut floor = Floor::with(|plan| {
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
         sales.timers.agent_lost_ms = 120_000;

@@ -1,4 +1,4 @@
-//! Which conversation is next, and which agent gets it.
+//! Tests for matching: which conversation is offered next, and to which agent.
 
 use super::support::*;
 use crate::cell::classes::ClassKey;
@@ -6,7 +6,7 @@ use crate::cell::command::*;
 use crate::plan::*;
 
 #[test]
-fn the_oldest_of_a_class_is_offered_first() {
+fn oldest_conversation_of_class_is_offered_first() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..4).map(|n| floor.open(&format!("c{n}"))).collect();
     floor.log_in("ana");
@@ -19,7 +19,7 @@ fn the_oldest_of_a_class_is_offered_first() {
 }
 
 #[test]
-fn urgency_is_strict_whatever_the_age() {
+fn priority_outranks_age() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().urgency = Urgency::Emergency;
         plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
@@ -33,7 +33,7 @@ fn urgency_is_strict_whatever_the_age() {
 }
 
 #[test]
-fn two_boosts_swap_only_within_their_difference() {
+fn boost_overtakes_only_within_boost_difference() {
     for (apart_ms, swapped) in [(2_999, true), (3_000, false), (5_000, false)] {
         let mut floor =
             Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
@@ -67,8 +67,8 @@ fn a_boost_is_capped_by_its_queue() {
     assert_eq!(floor.conversation(id).boost_ms, 60_000);
 }
 
-/// A floor where the topic `flights` is worth `rule_ms` and the account `app` `account_ms`, and where
-/// `ana` can take one conversation.
+/// Returns a cell that boosts the topic `flights` by `rule_ms` and the channel account `app` by
+/// `account_ms`. Ana has capacity for one conversation.
 fn boosting(rule_ms: u64, account_ms: u64) -> Floor {
     Floor::with(|plan| {
         plan.intake = vec![IntakeRule {
@@ -88,8 +88,8 @@ fn boosting(rule_ms: u64, account_ms: u64) -> Floor {
 }
 
 #[test]
-fn a_boosted_row_overtakes_by_its_boost_and_never_by_more() {
-    // The queue allows 60 s: a row that gives 90 s is worth no more.
+fn intake_rule_boost_overtakes_by_at_most_its_amount() {
+    // The queue caps boosts at 60 s, so a rule's boost of 90 s counts as 60 s.
     for (rule_ms, apart_ms, overtakes) in [
         (30_000, 29_999, true),
         (30_000, 30_000, false),
@@ -113,7 +113,7 @@ fn a_boosted_row_overtakes_by_its_boost_and_never_by_more() {
 }
 
 #[test]
-fn two_boosts_of_the_plan_swap_only_within_their_difference() {
+fn configured_boosts_overtake_only_within_their_difference() {
     for (apart_ms, swapped) in [(19_999, true), (20_000, false)] {
         let mut floor = boosting(30_000, 10_000);
         let slow = floor.open_on("a", "app");
@@ -128,7 +128,7 @@ fn two_boosts_of_the_plan_swap_only_within_their_difference() {
 }
 
 #[test]
-fn the_boosts_of_row_account_and_command_add_up_below_the_cap() {
+fn rule_account_and_command_boosts_add_up_to_cap() {
     let mut floor = boosting(20_000, 10_000);
     for (account, topic, named, asked_ms, boost_ms) in [
         ("web", "weather", None, 0, 0),
@@ -138,7 +138,7 @@ fn the_boosts_of_row_account_and_command_add_up_below_the_cap() {
         ("app", "flights", None, 5_000, 35_000),
         ("app", "flights", None, 50_000, 60_000),
         ("app", "flights", None, u64::MAX, 60_000),
-        // A queue that was named is not the row's choice: the row gives nothing.
+        // Naming a queue bypasses the intake rule, so its boost does not apply.
         ("app", "flights", Some("sales"), 0, 10_000),
     ] {
         let customer = format!("{account}-{topic}-{asked_ms}-{}", named.is_some());
@@ -152,7 +152,8 @@ fn the_boosts_of_row_account_and_command_add_up_below_the_cap() {
     }
 }
 
-/// Agents a, b, c, d of the golden order with chat at 20 units.
+/// Builds the reference scenario for agent ranking: agents a, b, c and d, with a chat cost of 20
+/// units.
 fn golden(strategy: Strategy) -> Floor {
     let mut floor = Floor::with(|plan| {
         plan.channels.get_mut(&channel("web")).unwrap().cost = 20;
@@ -164,7 +165,8 @@ fn golden(strategy: Strategy) -> Floor {
         sales.strategy = strategy;
         sales.timers.wrap_up_ms = 0;
     });
-    // c ends its last conversation 7 minutes before the end, a 5 minutes, b and d now.
+    // At the end of the setup, c has been idle for 7 minutes, a for 5 minutes, and b and d have
+    // only just closed a conversation.
     for (name, busy, idle_ms) in [
         ("c", 3, 120_000),
         ("a", 3, 299_000),
@@ -194,7 +196,7 @@ fn golden(strategy: Strategy) -> Floor {
 }
 
 #[test]
-fn the_golden_order_of_load_ratios_is_d_c_a_b() {
+fn least_load_offers_in_order_d_c_a_b() {
     let mut floor = golden(Strategy::LeastLoad);
     let used: Vec<u32> = ["a", "b", "c", "d"]
         .iter()
@@ -202,7 +204,7 @@ fn the_golden_order_of_load_ratios_is_d_c_a_b() {
         .collect();
     assert_eq!(used, [60, 60, 60, 0]);
     let ids: Vec<_> = (0..4).map(|n| floor.open(&format!("new{n}"))).collect();
-    // While the queue pauses everybody becomes ready; each may take one more.
+    // Make all agents ready while the queue is paused. Each can take one more conversation.
     let mut paused = (**floor.state().plan().unwrap()).clone();
     for (name, most) in [("a", 4), ("b", 4), ("c", 4), ("d", 1)] {
         paused
@@ -228,7 +230,7 @@ fn the_golden_order_of_load_ratios_is_d_c_a_b() {
 }
 
 #[test]
-fn the_golden_ranks_are_d_c_a_b_for_one_conversation_each() {
+fn least_load_ranks_agents_d_c_a_b() {
     let floor = golden(Strategy::LeastLoad);
     let class = ClassKey {
         strategy: Strategy::LeastLoad,
@@ -247,7 +249,7 @@ fn the_golden_ranks_are_d_c_a_b_for_one_conversation_each() {
 }
 
 #[test]
-fn longest_idle_asks_the_agent_whose_last_conversation_ended_first() {
+fn longest_idle_picks_agent_whose_last_conversation_ended_first() {
     let mut floor = Floor::new();
     for name in ["cem", "ben", "ana"] {
         floor.log_in(name);
@@ -270,7 +272,7 @@ fn longest_idle_asks_the_agent_whose_last_conversation_ended_first() {
 }
 
 #[test]
-fn whoever_has_work_is_not_idle_and_is_asked_after_those_who_have_none() {
+fn busy_agents_rank_after_idle_agents() {
     let strategies = [
         Strategy::LongestIdle,
         Strategy::BestSkill,
@@ -284,7 +286,8 @@ fn whoever_has_work_is_not_idle_and_is_asked_after_those_who_have_none() {
             floor.log_in(name);
             floor.at += 1_000;
         }
-        // Offered, accepted or in wrap-up, it is in hand: nobody has a second one before everybody has one.
+        // Offered, accepted and wrap-up work all count as busy, so no agent gets a second
+        // conversation until all have one.
         let ids: Vec<_> = (0..5).map(|n| floor.open(&format!("c{n}"))).collect();
         let by: Vec<_> = ids
             .iter()
@@ -295,7 +298,7 @@ fn whoever_has_work_is_not_idle_and_is_asked_after_those_who_have_none() {
 }
 
 #[test]
-fn neither_a_change_of_status_nor_a_declined_or_lapsed_offer_resets_idle_time() {
+fn status_change_decline_and_expiry_do_not_reset_idle_time() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let idle_since = floor.state().agent(&agent("ana")).unwrap().idle_since;
@@ -313,7 +316,7 @@ fn neither_a_change_of_status_nor_a_declined_or_lapsed_offer_resets_idle_time() 
 }
 
 #[test]
-fn an_agent_without_the_skill_is_not_asked() {
+fn agent_without_skill_gets_no_offer() {
     let mut floor = Floor::with(|plan| {
         let law = Requirement::Skill(skill("law"), Level(3));
         plan.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
@@ -336,7 +339,7 @@ fn an_agent_without_the_skill_is_not_asked() {
 }
 
 #[test]
-fn an_agent_of_two_queues_gets_the_older_work_of_either() {
+fn agent_of_two_queues_gets_oldest_conversation_of_either() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().strategy = Strategy::LeastLoad;
         plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
@@ -350,7 +353,7 @@ fn an_agent_of_two_queues_gets_the_older_work_of_either() {
 }
 
 #[test]
-fn one_entry_makes_at_most_64_matches_and_says_that_more_are_due() {
+fn one_entry_makes_at_most_64_matches_and_reports_more_due() {
     let mut floor =
         Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25 * 150);
     for n in 0..150 {
@@ -368,7 +371,7 @@ fn one_entry_makes_at_most_64_matches_and_says_that_more_are_due() {
 }
 
 #[test]
-fn positions_count_from_the_head_of_the_queues_line() {
+fn queue_positions_count_from_head() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..3).map(|n| floor.open(&format!("c{n}"))).collect();
     let places: Vec<_> = ids

@@ -1,6 +1,8 @@
-//! Tests of the cell machine, one file for each part of the domain's rules.
-//! Promise: each test is named as the claim that it shows; no clock, no randomness.
-//! Not here: replication and streams.
+//! Unit tests for the ACD state machine, with one file for each area of its rules.
+//!
+//! Each test is named for the behavior that it checks. Tests are deterministic: they never read a
+//! clock, and the property tests use fixed seeds. Replication and streams are tested in other
+//! crates.
 
 mod copies;
 mod fired;

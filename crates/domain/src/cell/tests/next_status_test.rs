@@ -1,4 +1,5 @@
-//! What an agent chose for after the present work, under a supervisor's hand.
+//! Tests for how a supervisor's status override interacts with the next status that an agent chose
+//! for after their current work.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -28,7 +29,7 @@ fn choose_next(floor: &mut Floor, intent: Intent) {
     floor.ask(Command::SetNextStatus(set)).unwrap();
 }
 
-/// What holds, what comes next, and whether a supervisor set it.
+/// Returns ana's current status, her next status, and whether a supervisor override is active.
 fn chosen(floor: &Floor) -> (Intent, Option<Intent>, bool) {
     let found = floor.state().agent(&agent("ana")).unwrap();
     (
@@ -38,7 +39,7 @@ fn chosen(floor: &Floor) -> (Intent, Option<Intent>, bool) {
     )
 }
 
-/// Ana, at work, who has chosen lunch for after it.
+/// Returns a cell in which ana has an active conversation and lunch as her next status.
 fn before_lunch() -> (Floor, crate::ids::ConversationId) {
     let mut floor = Floor::new();
     floor.log_in("ana");
@@ -55,7 +56,7 @@ fn refused() -> Reply {
 }
 
 #[test]
-fn a_supervisors_ready_is_refused_where_the_agent_has_chosen_to_leave_after_the_present_work() {
+fn supervisor_cannot_set_ready_when_next_status_is_not_ready() {
     let (mut floor, id) = before_lunch();
     assert_eq!(set_by_mia(&mut floor, Intent::Ready), refused());
     assert_eq!(chosen(&floor), (Intent::Ready, Some(named("lunch")), false));
@@ -64,16 +65,16 @@ fn a_supervisors_ready_is_refused_where_the_agent_has_chosen_to_leave_after_the_
     assert_eq!(
         chosen(&floor).0,
         named("lunch"),
-        "the agent's own choice came"
+        "the agent's next status took effect"
     );
 }
 
 #[test]
-fn what_a_supervisor_sets_and_takes_back_leaves_the_agents_next_status_as_it_was() {
+fn reverted_override_restores_next_status() {
     let (mut floor, id) = before_lunch();
     set_by_mia(&mut floor, named("tea")).unwrap();
     assert_eq!(chosen(&floor), (named("tea"), None, true));
-    // Set once more, for the choice must outlive that too.
+    // Override a second time. The agent's choice must survive that too.
     set_by_mia(&mut floor, named("training")).unwrap();
     set_by_mia(&mut floor, Intent::Ready).unwrap();
     assert_eq!(chosen(&floor), (Intent::Ready, Some(named("lunch")), true));
@@ -83,7 +84,7 @@ fn what_a_supervisor_sets_and_takes_back_leaves_the_agents_next_status_as_it_was
 }
 
 #[test]
-fn work_that_ends_under_a_supervisors_hand_brings_the_agents_choice_into_force_beneath_it() {
+fn next_status_applies_beneath_override_when_work_ends() {
     let (mut floor, id) = before_lunch();
     set_by_mia(&mut floor, named("tea")).unwrap();
     floor.close_by(id, supervisor()).unwrap();
@@ -95,7 +96,7 @@ fn work_that_ends_under_a_supervisors_hand_brings_the_agents_choice_into_force_b
 }
 
 #[test]
-fn an_agent_who_chooses_anew_under_a_supervisors_hand_is_taken_at_the_last_word() {
+fn latest_agent_choice_during_override_wins() {
     let (mut floor, id) = before_lunch();
     set_by_mia(&mut floor, named("tea")).unwrap();
     choose_next(&mut floor, named("home"));

@@ -1,4 +1,4 @@
-//! Offers: accepted, declined, lapsed, taken back; late answers.
+//! Tests for offers that are accepted, declined, expired or rescinded, and for late responses.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -8,7 +8,7 @@ use crate::cell::refusal::Refusal;
 use crate::ids::*;
 
 #[test]
-fn an_offer_takes_the_units_before_it_exists() {
+fn offer_reserves_capacity() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.open("zoe");
@@ -16,7 +16,7 @@ fn an_offer_takes_the_units_before_it_exists() {
 }
 
 #[test]
-fn a_lapsed_offer_puts_the_work_back_at_its_place_and_the_agent_pauses() {
+fn expired_offer_keeps_queue_position_and_starts_backoff() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let first = floor.open("zoe");
@@ -27,15 +27,15 @@ fn a_lapsed_offer_puts_the_work_back_at_its_place_and_the_agent_pauses() {
     let second = floor.open("yan");
     floor.wait_ms(1);
     assert!(matches!(floor.phase(first), Phase::Queued(_)));
-    assert_eq!(floor.line("sales")[0], first, "at the head again");
+    assert_eq!(floor.line("sales")[0], first, "the conversation is back at the head of the queue");
     assert!(
         matches!(floor.phase(second), Phase::Offered(_)),
-        "made before the pause"
+        "an offer made before the backoff stays open"
     );
 }
 
 #[test]
-fn whichever_of_accept_and_expiry_is_applied_first_wins() {
+fn first_of_accept_and_expiry_wins() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -58,19 +58,19 @@ fn whichever_of_accept_and_expiry_is_applied_first_wins() {
     assert_eq!(
         floor.offered_to(id).as_deref(),
         Some("ana"),
-        "the pause is over"
+        "the backoff has ended"
     );
     floor.accept(id);
     floor.wait_ms(20_000);
     assert_eq!(
         floor.owner(id).as_deref(),
         Some("ana"),
-        "an accepted offer does not lapse"
+        "an accepted offer does not expire"
     );
 }
 
 #[test]
-fn a_late_accept_says_who_has_it_now() {
+fn late_accept_names_current_owner() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -92,7 +92,7 @@ fn a_late_accept_says_who_has_it_now() {
 }
 
 #[test]
-fn a_second_accept_under_another_id_learns_that_it_was_accepted() {
+fn second_accept_with_new_request_id_is_refused_as_accepted() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -101,7 +101,7 @@ fn a_second_accept_under_another_id_learns_that_it_was_accepted() {
     assert_eq!(
         floor.ask(Command::Accept(accept.clone())),
         first,
-        "the same id gives the first answer"
+        "the retry gets the original reply"
     );
     let again = Accept {
         request_id: rid("other"),
@@ -121,7 +121,7 @@ fn a_second_accept_under_another_id_learns_that_it_was_accepted() {
 }
 
 #[test]
-fn an_offer_of_another_agent_and_an_unknown_one_are_refused() {
+fn accepting_foreign_or_unknown_offer_is_refused() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -139,7 +139,7 @@ fn an_offer_of_another_agent_and_an_unknown_one_are_refused() {
 }
 
 #[test]
-fn an_accept_of_an_older_login_or_epoch_is_refused() {
+fn accept_with_stale_session_or_epoch_is_refused() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -158,24 +158,24 @@ fn an_accept_of_an_older_login_or_epoch_is_refused() {
 }
 
 #[test]
-fn a_declined_conversation_goes_to_another_agent_and_later_to_the_first_again() {
+fn decline_excludes_agent_temporarily() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
     floor.decline(id).unwrap();
     assert!(
         matches!(floor.phase(id), Phase::Queued(_)),
-        "ana passed it by"
+        "ana is excluded after declining"
     );
     floor.log_in("ben");
     assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
     floor.decline(id).unwrap();
     floor.wait_ms(60_000);
-    assert!(floor.offered_to(id).is_some(), "passing by ends");
+    assert!(floor.offered_to(id).is_some(), "the exclusion has expired");
 }
 
 #[test]
-fn two_misses_in_a_row_make_an_agent_not_responding_until_the_agent_acts() {
+fn two_consecutive_misses_mark_agent_not_responding_until_they_act() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -192,14 +192,14 @@ fn two_misses_in_a_row_make_an_agent_not_responding_until_the_agent_acts() {
     floor.wait_ms(600_000);
     assert!(
         floor.offered_to(id).is_none(),
-        "waiting alone heals nothing"
+        "time alone does not clear not responding"
     );
     floor.ready("ana");
-    assert!(floor.offered_to(id).is_some(), "acting does");
+    assert!(floor.offered_to(id).is_some(), "an agent action clears not responding");
 }
 
 #[test]
-fn an_offer_that_lapses_out_of_our_reach_was_not_missed() {
+fn offer_expiring_while_edge_is_unreachable_is_not_a_miss() {
     let mut floor = Floor::with(|plan| {
         let one_offer_each = |name: &str| (agent(name), agent_plan(name, 25));
         plan.agents = [one_offer_each("ana"), one_offer_each("ben")].into();
@@ -218,12 +218,12 @@ fn an_offer_that_lapses_out_of_our_reach_was_not_missed() {
     assert_eq!(
         (pauses("ana"), pauses("ben")),
         (0, 1),
-        "ben could be reached and missed his"
+        "only ben was reachable, so only his offer counts as missed"
     );
 }
 
 #[test]
-fn the_pause_after_misses_doubles_to_its_limit() {
+fn missed_offer_backoff_doubles_up_to_limit() {
     let mut floor = Floor::with(|plan| {
         plan.queues
             .get_mut(&queue("sales"))
@@ -244,7 +244,7 @@ fn the_pause_after_misses_doubles_to_its_limit() {
 }
 
 #[test]
-fn an_offer_shown_after_a_quarter_of_its_time_is_no_miss() {
+fn offer_acked_after_quarter_of_timeout_is_not_a_miss() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -263,7 +263,7 @@ fn an_offer_shown_after_a_quarter_of_its_time_is_no_miss() {
 }
 
 #[test]
-fn an_offer_shown_in_time_and_not_answered_is_a_miss() {
+fn offer_acked_in_time_and_unanswered_is_a_miss() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -278,7 +278,7 @@ fn an_offer_shown_in_time_and_not_answered_is_a_miss() {
 }
 
 #[test]
-fn a_spike_of_lapsed_offers_stops_agents_states_and_raises_one_alarm() {
+fn expiry_spike_stops_counting_misses_and_raises_one_alarm() {
     let names: Vec<String> = (0..14).map(|n| format!("a{n:02}")).collect();
     let mut floor = Floor::with(|plan| {
         plan.agents = names
@@ -307,7 +307,7 @@ fn a_spike_of_lapsed_offers_stops_agents_states_and_raises_one_alarm() {
         .count();
     assert_eq!(
         missed, 9,
-        "from the tenth lapsed offer on nobody's state changes"
+        "misses are not counted from the tenth expired offer on"
     );
     assert!(
         floor
@@ -320,7 +320,7 @@ fn a_spike_of_lapsed_offers_stops_agents_states_and_raises_one_alarm() {
 }
 
 #[test]
-fn receipts_say_why_an_agent_was_chosen_and_others_were_not() {
+fn routing_decisions_explain_choice_and_exclusions() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -348,7 +348,7 @@ fn receipts_say_why_an_agent_was_chosen_and_others_were_not() {
 }
 
 #[test]
-fn a_spike_ends_by_itself_when_its_minute_has_passed() {
+fn expiry_spike_ends_after_a_minute() {
     let mut floor = Floor::with(|plan| {
         plan.policy.expiry_spike_min = 2;
     });
@@ -372,7 +372,7 @@ fn a_spike_ends_by_itself_when_its_minute_has_passed() {
 }
 
 #[test]
-fn offers_that_lapse_at_one_instant_are_one_miss() {
+fn offers_expiring_together_count_as_one_miss() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     for n in 0..4 {
@@ -384,7 +384,7 @@ fn offers_that_lapse_at_one_instant_are_one_miss() {
 }
 
 #[test]
-fn an_offer_made_before_the_pause_began_is_no_second_miss() {
+fn offer_made_before_backoff_is_not_a_second_miss() {
     for (pause_ms, later_ms) in [(10_000, 5_000), (1_000, 15_000)] {
         let mut floor = Floor::with(|plan| {
             let sales = plan.queues.get_mut(&queue("sales")).unwrap();
@@ -404,13 +404,13 @@ fn an_offer_made_before_the_pause_began_is_no_second_miss() {
         assert_eq!(
             (pause.misses, pause.not_responding),
             (1, false),
-            "the same absence, after a pause of {pause_ms} ms"
+            "both expiries count as one miss with a backoff of {pause_ms} ms"
         );
     }
 }
 
 #[test]
-fn exactly_30_percent_of_lapsed_offers_are_no_spike_and_one_more_is() {
+fn expiry_spike_starts_above_30_percent() {
     let (lapses, accepts) = (15, 35);
     for (accepted, spikes) in [(accepts, false), (accepts - 1, true)] {
         let mut floor = Floor::with(|plan| {
@@ -432,7 +432,7 @@ fn exactly_30_percent_of_lapsed_offers_are_no_spike_and_one_more_is() {
         assert_eq!(
             view.spike_since.is_some(),
             spikes,
-            "{lapses} of {} lapsed",
+            "{lapses} of {} offers expired",
             lapses + accepted
         );
     }

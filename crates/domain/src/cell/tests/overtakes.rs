@@ -1,7 +1,7 @@
-//! Overtakes: who may be offered work before whom, judged over all lines of a cell.
-//! Promise: an older conversation counts wherever the agent who got the offer was eligible and
-//! offerable for it at that very moment, whatever line it stood in.
-//! Not here: the search (`matching`).
+//! Property test helper that checks the order of offers across all queues of a cell.
+//!
+//! An offer is compared with every waiting conversation, in any queue, that the same agent was
+//! eligible and available for at that moment. The matching algorithm itself is in `matching`.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use crate::cell::invariants::plain::{self, Work};
 use crate::cell::{Applied, State};
 use crate::ids::{AgentId, ConversationId};
 
-/// One offer of an entry, made by a line and not by name.
+/// An offer that a log entry made through normal matching, not to a named agent.
 struct Made<'e> {
     offer: &'e OfferMade,
-    /// Its place among the entry's events.
+    /// The index of the offer among the entry's events.
     at: usize,
 }
 
-/// The offers of the entry in the order in which they were made.
+/// Returns the entry's matched offers in the order in which they were made.
 fn offers(done: &Applied) -> Vec<Made<'_>> {
     let events = done.events.iter().enumerate();
     let made = events.filter_map(|(at, event)| match event {
@@ -28,7 +28,7 @@ fn offers(done: &Applied) -> Vec<Made<'_>> {
     made.collect()
 }
 
-/// Where a conversation stood before the event at this place.
+/// Returns the phase of conversation `id` just before the event at index `at`.
 fn phase_before(before: &State, done: &Applied, at: usize, id: ConversationId) -> Option<Phase> {
     let last = done.events[..at]
         .iter()
@@ -47,8 +47,9 @@ fn phase_before(before: &State, done: &Applied, at: usize, id: ConversationId) -
     last.or_else(|| before.conversation(id).map(|found| found.phase.clone()))
 }
 
-/// What the agent held when the offer was made: all that is held after the entry, without this offer
-/// and those after it. Matching ends an entry and only takes units.
+/// Returns the agent's workload just before the `nth` offer, by removing that offer and later ones
+/// from the final workload. This is valid because matching runs last in an entry and only adds
+/// work.
 fn work_before(after: &BTreeMap<AgentId, Work>, offers: &[Made<'_>], nth: usize) -> Work {
     let agent = &offers[nth].offer.agent;
     let mut work = after.get(agent).cloned().unwrap_or_default();
@@ -59,11 +60,12 @@ fn work_before(after: &BTreeMap<AgentId, Work>, offers: &[Made<'_>], nth: usize)
     work
 }
 
-/// No conversation that waited was passed by a lesser one, where the agent could have had it.
+/// Asserts that no offer overtook a higher-ranked waiting conversation that the agent could have
+/// taken. Returns the number of comparisons across queues or channels.
 pub(super) fn check_overtakes(before: &State, after: &State, done: &Applied) -> usize {
     let offers = offers(done);
     let mut work = plain::work(after);
-    // Offers of this entry last, so that taking the last ones away leaves what was there before.
+    // Move this entry's offers to the end, so that truncating restores the earlier workload.
     for (name, held) in &mut work {
         let mut all = Work::new();
         let fresh: Vec<_> = offers
@@ -79,7 +81,7 @@ pub(super) fn check_overtakes(before: &State, after: &State, done: &Applied) -> 
             let at = all
                 .iter()
                 .position(|found| found == row)
-                .expect("it is held");
+                .expect("the offer should be in the agent's workload");
             all.remove(at);
         }
         all.extend(fresh);
@@ -93,7 +95,8 @@ pub(super) fn check_overtakes(before: &State, after: &State, done: &Applied) -> 
     compared
 }
 
-/// One offer against every conversation that waited; how many of another line were compared.
+/// Checks one offer against every waiting conversation. Returns how many of those compared were in
+/// another queue or channel.
 fn check_offer(
     (before, after): (&State, &State),
     done: &Applied,
@@ -131,7 +134,8 @@ fn check_offer(
     others
 }
 
-/// Whether the queue serves nothing, by the plan in force or by the one whose line it still stands in.
+/// Returns true if the conversation's queue is paused by a supervisor, by the active configuration
+/// or by the one that its routing class is based on, or if the conversation is still parked.
 fn paused(state: &State, conversation: &Conversation) -> bool {
     [state.meta.plan, conversation.classed_by]
         .into_iter()
@@ -143,7 +147,7 @@ fn paused(state: &State, conversation: &Conversation) -> bool {
 fn check_pair(winner: &Conversation, other: &Conversation) {
     assert!(
         winner.urgency <= other.urgency,
-        "{} waits beside {}, a lesser one",
+        "{} is waiting although lower-priority {} was offered",
         other.id,
         winner.id
     );
@@ -152,14 +156,14 @@ fn check_pair(winner: &Conversation, other: &Conversation) {
         let boost_ms = winner.boost_ms.saturating_sub(other.boost_ms);
         assert!(
             boost_ms >= older_ms,
-            "{} was overtaken by {}, {older_ms} ms younger with {boost_ms} ms more boost",
+            "{} was overtaken by {}, which is {older_ms} ms younger with only {boost_ms} ms more boost",
             other.id,
             winner.id
         );
     }
     assert!(
         plain::place(winner) < plain::place(other),
-        "{} was asked before {}, whose place is earlier",
+        "{} was offered before {}, which has an earlier queue position",
         winner.id,
         other.id
     );

@@ -1,7 +1,8 @@
-//! Two cells that share work, and the messages between them.
-//! Promise: nothing passes but what is due by a cell's state and the answers to it; what is shared is compared after
-//! each entry of either.
-//! Not here: which messages get lost (the tests).
+//! A test harness with two cells and the messages between them.
+//!
+//! The only messages exchanged are those that a cell's state marks as pending, and the replies to
+//! them. The cells are checked for consistency after every delivery. Individual tests decide which
+//! messages are lost.
 
 use super::support::*;
 use crate::cell::across::{Across, ClaimAnswer, Due, InCommon, Stage, Unknown};
@@ -10,45 +11,45 @@ use crate::cell::reply::{Done, Reply};
 use crate::ids::*;
 use crate::plan::FloorPlan;
 
-/// The cell whose agents are asked.
+/// The ID of the cell that provides the remote agents.
 pub(super) const WEST: CellId = CellId(2);
 
-/// What is under way between two cells.
+/// A message in flight between the two cells.
 #[derive(Debug, Clone)]
 pub(super) enum Message {
-    /// From the leader of one cell to the other.
+    /// A pending message from one cell's leader to the other.
     Due(Due),
-    /// What was answered to a claim.
+    /// The reply to a remote agent request.
     Answer(ClaimAnswered),
-    /// Whether agents are there.
+    /// The reply to a presence query.
     Told(Vec<AgentAway>),
-    /// That a settlement is logged.
+    /// The acknowledgment that a reservation was released.
     Settled(OfferId),
-    /// To a cell: what the other one has in common with it.
+    /// A reconciliation request to the given cell, listing the work that the sender shares with it.
     Compare(CellId, InCommon),
-    /// To the cell that asked so: what the other one does not know of it.
+    /// A reconciliation reply to the given cell, listing the work that the sender does not know.
     Unknown(CellId, Unknown),
 }
 
-/// A cell with conversations and one with agents.
+/// Two test cells: the east has the conversations and the west has the agents.
 pub(super) struct Pair {
-    /// Its customers wait.
+    /// The cell in which customers wait.
     pub(super) east: Floor,
-    /// Its agents are asked.
+    /// The cell that provides the remote agents.
     pub(super) west: Floor,
-    /// One of them has lost a part of its log, so that they need not agree yet.
+    /// True while the cells may be inconsistent because one has lost part of its log.
     pub(super) differs: bool,
-    /// Entries that came of comparing them.
+    /// The number of log entries that reconciliation has written.
     pub(super) mended: usize,
 }
 
 impl Pair {
-    /// Both with the plan of the tests.
+    /// Creates both cells with the default test configuration.
     pub(super) fn new() -> Self {
         Self::with(|_| {})
     }
 
-    /// Both with a plan that was changed.
+    /// Creates both cells with the default test configuration, modified by `change`.
     pub(super) fn with(change: fn(&mut FloorPlan)) -> Self {
         Self {
             east: Floor::with(change),
@@ -58,7 +59,8 @@ impl Pair {
         }
     }
 
-    /// What the east may claim for, in the order of service over all its lines.
+    /// Returns the east cell's conversations that can request a remote agent, in service order
+    /// across all queues.
     pub(super) fn claimable(&self) -> Vec<ConversationId> {
         let lines = self.east.state().claimable();
         let mut waiting: Vec<_> = lines.flat_map(|(_, line)| line).collect();
@@ -66,12 +68,12 @@ impl Pair {
         waiting.into_iter().map(|(_, found)| found.id).collect()
     }
 
-    /// Everything that is due in both cells.
+    /// Returns the pending messages of both cells.
     pub(super) fn due(&self) -> Vec<Message> {
         self.due_after(0)
     }
 
-    /// The same when nothing was logged for so long.
+    /// Returns the messages that would be pending after `quiet_ms` without any log entry.
     pub(super) fn due_after(&self, quiet_ms: u64) -> Vec<Message> {
         let both = [&self.east, &self.west].into_iter();
         let due = both.flat_map(|floor| {
@@ -81,7 +83,7 @@ impl Pair {
         due.map(Message::Due).collect()
     }
 
-    /// One message arrives; what is answered to it.
+    /// Delivers one message and returns the reply, if there is one.
     pub(super) fn deliver(&mut self, message: Message) -> Option<Message> {
         let answer = match message {
             Message::Due(Due::Reserve(asked)) => {
@@ -138,7 +140,7 @@ impl Pair {
         answer
     }
 
-    /// A cell, and the other one.
+    /// Returns the given cell and the ID of its peer.
     fn side(&mut self, cell: CellId) -> (&mut Floor, CellId) {
         match cell {
             WEST => (&mut self.west, CELL),
@@ -146,7 +148,7 @@ impl Pair {
         }
     }
 
-    /// A cell hears what the other one does not know.
+    /// Applies the commands that repair a cell after its peer reported unknown work.
     fn mend(&mut self, told: CellId, unknown: &Unknown) {
         let (floor, other) = self.side(told);
         let due = floor.state().due_without(other, unknown);
@@ -157,7 +159,7 @@ impl Pair {
         self.mended += entries;
     }
 
-    /// Each asks the other about what they have in common.
+    /// Returns a reconciliation request in each direction.
     pub(super) fn questions(&self) -> [Message; 2] {
         let of = |floor: &Floor, other| floor.state().in_common_with(other);
         [
@@ -166,7 +168,7 @@ impl Pair {
         ]
     }
 
-    /// Compares both once.
+    /// Runs one round of reconciliation in both directions.
     pub(super) fn compare(&mut self) {
         for question in self.questions() {
             let answer = self.deliver(question).unwrap();
@@ -174,7 +176,8 @@ impl Pair {
         }
     }
 
-    /// The east has not heard the west for so long, and says what the west cannot.
+    /// Applies the commands that the east cell issues after the west cell has been unreachable for
+    /// `ms`.
     pub(super) fn west_silent_for(&mut self, ms: u64) {
         let state = self.east.state();
         let heard_at = state.meta().now;
@@ -183,7 +186,7 @@ impl Pair {
         }
     }
 
-    /// Says everything that is due once, with its answers.
+    /// Delivers every pending message once, along with its reply.
     pub(super) fn talk(&mut self) {
         for message in self.due() {
             if let Some(answer) = self.deliver(message) {
@@ -192,12 +195,13 @@ impl Pair {
         }
     }
 
-    /// Asks the west for an agent who is free.
+    /// Starts a request to the west cell for an idle agent.
     pub(super) fn claim(&mut self, conversation: ConversationId) -> Reply {
         self.claim_or_wait(conversation, false)
     }
 
-    /// The same, and waits in the line there where nobody is.
+    /// Starts a request to the west cell for an agent, which can optionally wait in that cell's
+    /// queue if no agent is idle.
     pub(super) fn claim_or_wait(&mut self, conversation: ConversationId, in_line: bool) -> Reply {
         self.east.ask(Command::StartClaim(StartClaim {
             conversation,
@@ -207,7 +211,7 @@ impl Pair {
         }))
     }
 
-    /// A customer of the east whom an agent of the west is offered.
+    /// Opens a conversation in the east cell and gets it offered to an agent in the west cell.
     pub(super) fn offered(&mut self, customer: &str) -> ConversationId {
         let id = self.east.open(customer);
         self.claim(id).unwrap();
@@ -221,14 +225,15 @@ impl Pair {
         id
     }
 
-    /// A customer of the east whom an agent of the west has.
+    /// Opens a conversation in the east cell and has an agent in the west cell accept it.
     pub(super) fn active(&mut self, customer: &str) -> ConversationId {
         let id = self.offered(customer);
         self.east.accept(id);
         id
     }
 
-    /// The east's agents act with the logins of the west.
+    /// Copies the sessions of remote agents to the east test cell, so that tests can act as those
+    /// agents.
     pub(super) fn know_guests(&mut self) {
         let guests = self.east.state().across().guests.values();
         let guests: Vec<_> = guests
@@ -237,8 +242,8 @@ impl Pair {
         self.east.sessions.extend(guests);
     }
 
-    /// Units are taken in the west while a conversation of the east has an agent of the west, and for no claim that is
-    /// settled in the east.
+    /// Asserts that every reserved request in the east cell has a reservation in the west cell, and
+    /// that no reservation outlives its request.
     pub(super) fn check(&self) {
         if self.differs {
             return;
@@ -248,14 +253,14 @@ impl Pair {
             let slot = slots.slot(offer);
             assert!(
                 claim.stage != Stage::Held || slot.is_some(),
-                "{offer} is held and no units are taken"
+                "request {offer} is reserved but has no reservation"
             );
         }
         for (offer, slot) in slots.all_slots(WEST) {
             let claim = claims.claim(offer);
             assert!(
                 claim.is_some(),
-                "{offer} is settled and its units are taken"
+                "request {offer} was released but still has a reservation"
             );
             let guest = claim.and_then(|claim| claims.guests.get(&claim.conversation));
             if let Some(guest) = guest.filter(|guest| guest.claim == Some(offer.n)) {
@@ -264,7 +269,8 @@ impl Pair {
         }
     }
 
-    /// Nothing is due, and nothing is remembered of what is over.
+    /// Returns true if no messages are pending and the cells have equally many live requests and
+    /// reservations.
     pub(super) fn is_settled(&self) -> bool {
         let live = |across: &Across| across.claims.values().map(|all| all.live.len()).sum();
         let live: usize = live(self.east.state().across());
@@ -274,7 +280,7 @@ impl Pair {
     }
 }
 
-/// An agent of the west, to whom the east passes a conversation on.
+/// Returns a transfer target for an agent in the west cell.
 pub(super) fn to_guest(name: &str, wait: bool) -> Target {
     Target::Agent(AgentTarget {
         cell: Some(WEST),
@@ -282,7 +288,7 @@ pub(super) fn to_guest(name: &str, wait: bool) -> Target {
     })
 }
 
-/// An answer that somebody was found.
+/// Returns true if the message is a reply that reserved an agent.
 pub(super) fn found(message: &Message) -> bool {
     matches!(
         message,

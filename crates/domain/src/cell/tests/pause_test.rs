@@ -1,4 +1,4 @@
-//! Queues that a supervisor pauses and lets go on.
+//! Tests for queues that a supervisor pauses and resumes.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -15,7 +15,7 @@ fn offered_now(floor: &Floor) -> Vec<ConversationId> {
 }
 
 #[test]
-fn a_paused_queue_offers_nothing_keeps_its_order_and_goes_on_with_the_head() {
+fn paused_queue_makes_no_offers_and_resumes_in_order() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 50);
     let mut ids = Vec::new();
     for customer in ["a", "b", "c"] {
@@ -33,14 +33,14 @@ fn a_paused_queue_offers_nothing_keeps_its_order_and_goes_on_with_the_head() {
     assert_eq!((steered.by, &*steered.why), (staff(), "maintenance"));
     assert_eq!((steered.at.0, view.longest_wait_ms), (1_003_000, 63_000));
     floor.resume_queue("sales").unwrap();
-    assert_eq!(offered_now(&floor), ids[..2], "as many as she can hold");
+    assert_eq!(offered_now(&floor), ids[..2], "ana gets offers up to her capacity");
     let view = floor.queue_view("sales");
     let steered = view.steered.unwrap();
     assert_eq!((view.paused, &*steered.why), (false, "done"));
 }
 
 #[test]
-fn nothing_new_comes_into_a_paused_queue_and_the_customer_reads_the_plans_text() {
+fn paused_queue_refuses_opens_and_transfers_with_configured_text() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let owned = floor.active("zoe");
@@ -60,7 +60,7 @@ fn nothing_new_comes_into_a_paused_queue_and_the_customer_reads_the_plans_text()
 }
 
 #[test]
-fn an_offer_made_before_the_pause_may_be_taken_and_one_that_ends_is_made_to_nobody_else() {
+fn open_offers_survive_pause_but_are_not_reoffered() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     floor.log_in("ana");
     let first = floor.open("a");
@@ -77,7 +77,7 @@ fn an_offer_made_before_the_pause_may_be_taken_and_one_that_ends_is_made_to_nobo
 }
 
 #[test]
-fn a_pause_outlives_floor_plans_and_the_plans_own_pause_outlives_it() {
+fn supervisor_pause_and_configured_pause_are_independent() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.pause("sales").unwrap();
@@ -90,17 +90,17 @@ fn a_pause_outlives_floor_plans_and_the_plans_own_pause_outlives_it() {
     assert_eq!(
         floor.offered_to(id),
         None,
-        "paused, though the plan lacks it"
+        "the queue stays paused after it is removed from the configuration"
     );
     floor.adopt(3, plan());
     assert_eq!(floor.offered_to(id), None);
     let billing = floor.state().queue(&queue("billing")).unwrap();
-    assert!(billing.paused_by().is_some(), "a queue that was never used");
+    assert!(billing.paused_by().is_some(), "the pause persists for a queue that was never used");
     let mut paused = plan();
     paused.queues.get_mut(&queue("sales")).unwrap().paused = true;
     floor.adopt(4, paused);
     floor.resume_queue("sales").unwrap();
-    assert_eq!(floor.offered_to(id), None, "the plan pauses it");
+    assert_eq!(floor.offered_to(id), None, "the configuration still pauses the queue");
     let not_paused = Refusal::QueueNotPaused {
         queue: queue("sales"),
         by_plan: true,
@@ -111,7 +111,7 @@ fn a_pause_outlives_floor_plans_and_the_plans_own_pause_outlives_it() {
 }
 
 #[test]
-fn a_second_pause_learns_of_the_first_and_there_is_nothing_to_resume_twice() {
+fn second_pause_or_resume_is_refused() {
     let mut floor = Floor::new();
     let by_plan = false;
     let not_paused = Refusal::QueueNotPaused {
@@ -132,7 +132,7 @@ fn a_second_pause_learns_of_the_first_and_there_is_nothing_to_resume_twice() {
     assert_eq!(floor.resume_queue("sales"), Err(not_paused));
     floor.ask(Command::PauseQueue(pause.clone())).unwrap();
     let record = floor.state().queue(&queue("sales")).unwrap();
-    assert!(record.paused_by().is_none(), "a copy changes nothing");
+    assert!(record.paused_by().is_none(), "a retry changes nothing");
     let other = QueueAct {
         reason: "another".into(),
         ..pause.clone()
@@ -147,7 +147,7 @@ fn a_second_pause_learns_of_the_first_and_there_is_nothing_to_resume_twice() {
 }
 
 #[test]
-fn a_queue_remembers_64_acts_of_supervisors_for_ten_minutes() {
+fn queue_keeps_64_idempotency_records_for_ten_minutes() {
     let mut floor = Floor::new();
     for _ in 0..REQUESTS_MAX / 2 {
         floor.pause("sales").unwrap();
@@ -164,7 +164,7 @@ fn a_queue_remembers_64_acts_of_supervisors_for_ten_minutes() {
 }
 
 #[test]
-fn work_of_a_paused_queue_is_assigned_to_nobody_but_may_wait_for_an_agent() {
+fn paused_work_can_only_be_assigned_with_wait() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
@@ -190,7 +190,7 @@ fn work_of_a_paused_queue_is_assigned_to_nobody_but_may_wait_for_an_agent() {
 }
 
 #[test]
-fn work_that_an_agent_owns_is_passed_on_in_a_paused_queue_too() {
+fn owned_conversation_can_be_transferred_in_paused_queue() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -202,10 +202,10 @@ fn work_that_an_agent_owns_is_passed_on_in_a_paused_queue_too() {
     floor.transfer(id, by, target).unwrap();
     assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
     floor.wait_ms(20_000);
-    assert!(floor.conversation(id).is_waiting(), "and then it waits");
+    assert!(floor.conversation(id).is_waiting(), "the conversation waits after the offer expires");
 }
 
-/// One entry without the checks of every invariant, which would take long for thousands.
+/// Applies one entry without checking invariants, which would be too slow for thousands of entries.
 fn quick(floor: &mut Floor, command: Command) {
     floor.index += 1;
     let entry = Entry {
@@ -221,7 +221,7 @@ fn quick(floor: &mut Floor, command: Command) {
 }
 
 #[test]
-fn a_long_line_stands_aside_in_parts_and_comes_back_in_its_order() {
+fn long_queue_is_parked_in_batches_and_resumes_in_order() {
     let waiting = 2 * RECLASS_MAX + 100;
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 10_000;
@@ -237,14 +237,14 @@ fn a_long_line_stands_aside_in_parts_and_comes_back_in_its_order() {
     assert!(floor.cell.more_due());
     floor.log_in("ana");
     let late = floor.state().queue(&queue("sales")).unwrap().aside_from;
-    assert_eq!(late.unwrap().index, line[100].index, "the youngest first");
-    assert_eq!(offered_now(&floor), [], "though part stands in its line");
+    assert_eq!(late.unwrap().index, line[100].index, "the youngest conversations are parked first");
+    assert_eq!(offered_now(&floor), [], "no offers are made while parking is incomplete");
     floor.cell = Cell::from_parts(floor.cell.freeze().parts()).unwrap();
     floor.apply(Command::MatchMore);
     assert!(!floor.cell.more_due());
     check_invariants(floor.state()).unwrap();
     floor.resume_queue("sales").unwrap();
-    assert_eq!(offered_now(&floor), line[..4], "the oldest first");
+    assert_eq!(offered_now(&floor), line[..4], "the oldest conversations are offered first");
     assert!(floor.cell.more_due());
     floor.pause("sales").unwrap();
     floor.cell = Cell::from_parts(floor.cell.freeze().parts()).unwrap();

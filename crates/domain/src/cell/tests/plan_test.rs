@@ -1,4 +1,4 @@
-//! Adopting floor plans.
+//! Tests for activating a new routing configuration.
 
 use super::support::*;
 use crate::cell::apply::RECLASS_MAX;
@@ -11,7 +11,7 @@ use crate::ids::*;
 use crate::plan::*;
 
 #[test]
-fn without_a_plan_nothing_opens_and_the_client_is_told_to_come_back() {
+fn open_is_refused_without_routing_config() {
     let mut floor = Floor::new();
     floor.cell = crate::cell::Cell::new(CELL);
     let open = floor.open_command("zoe");
@@ -23,7 +23,7 @@ fn without_a_plan_nothing_opens_and_the_client_is_told_to_come_back() {
 }
 
 #[test]
-fn versions_only_grow() {
+fn config_version_only_increases() {
     let mut floor = Floor::new();
     let mut other = plan();
     other.agents.clear();
@@ -36,7 +36,7 @@ fn versions_only_grow() {
 }
 
 #[test]
-fn a_queue_that_the_plan_lacks_serves_what_it_has_and_takes_nothing_new() {
+fn removed_queue_serves_waiting_work_and_refuses_new_work() {
     let mut floor = Floor::new();
     let waiting = floor.open_in("zoe", "billing");
     let mut lacking = plan();
@@ -57,7 +57,7 @@ fn a_queue_that_the_plan_lacks_serves_what_it_has_and_takes_nothing_new() {
 }
 
 #[test]
-fn an_agent_that_the_plan_lacks_keeps_the_work_in_hand_and_gets_no_more() {
+fn removed_agent_keeps_active_work_and_gets_no_more() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let active = floor.active("zoe");
@@ -81,12 +81,12 @@ fn an_agent_that_the_plan_lacks_keeps_the_work_in_hand_and_gets_no_more() {
     floor.adopt(3, lacking);
     assert!(
         floor.state().agent(&agent("ana")).is_none(),
-        "empty, so the record goes"
+        "the record is dropped once the agent has no session or work"
     );
 }
 
 #[test]
-fn lines_are_reclassed_1024_an_entry_and_keep_their_order() {
+fn routing_classes_update_1024_per_entry_and_keep_order() {
     let mut floor =
         Floor::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
     for n in 0..1_500 {
@@ -127,13 +127,13 @@ fn lines_are_reclassed_1024_an_entry_and_keep_their_order() {
     assert_eq!((moved(&floor), floor.cell.more_due()), (1_500, false));
     assert_eq!(floor.line("sales"), before);
     floor.log_in("ana");
-    assert!(floor.last_offers().is_empty(), "the new requirement holds");
+    assert!(floor.last_offers().is_empty(), "the new requirement applies");
     floor.log_in("ben");
     assert_eq!(floor.last_offers().len(), 4);
 }
 
 #[test]
-fn a_queue_that_pauses_offers_nothing_and_goes_on_later_in_its_order() {
+fn configured_pause_stops_offers_and_resumes_in_order() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..3).map(|n| floor.open(&format!("c{n}"))).collect();
     let mut paused = plan();
@@ -151,7 +151,7 @@ fn a_queue_that_pauses_offers_nothing_and_goes_on_later_in_its_order() {
 }
 
 #[test]
-fn timers_stay_those_of_the_plan_under_which_the_queue_was_entered() {
+fn timers_use_config_active_when_queue_was_entered() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     let mut quick = plan();
@@ -169,7 +169,7 @@ fn timers_stay_those_of_the_plan_under_which_the_queue_was_entered() {
 }
 
 #[test]
-fn at_most_16_plans_are_kept_and_what_named_an_older_one_names_the_oldest() {
+fn at_most_16_configs_are_kept_and_older_pins_move_to_oldest() {
     let mut floor = Floor::new();
     for version in 1..40 {
         let mut content = plan();
@@ -193,7 +193,7 @@ fn at_most_16_plans_are_kept_and_what_named_an_older_one_names_the_oldest() {
 }
 
 #[test]
-fn a_queue_for_which_no_agent_of_the_plan_is_eligible_raises_an_alarm() {
+fn queue_without_eligible_agents_raises_alarm() {
     let mut floor = Floor::new();
     let mut content = plan();
     content.queues.get_mut(&queue("billing")).unwrap().requires =
@@ -209,7 +209,7 @@ fn a_queue_for_which_no_agent_of_the_plan_is_eligible_raises_an_alarm() {
 }
 
 #[test]
-fn a_queue_that_was_paused_and_then_removed_serves_its_line() {
+fn paused_then_removed_queue_serves_waiting_work() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..3).map(|n| floor.open(&format!("c{n}"))).collect();
     let mut paused = plan();
@@ -227,7 +227,7 @@ fn a_queue_that_was_paused_and_then_removed_serves_its_line() {
 }
 
 #[test]
-fn after_reclassing_no_entry_walks_the_lines_of_retired_queues_again() {
+fn retired_queues_are_not_rescanned_after_class_update() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..3).map(|n| floor.open(&format!("c{n}"))).collect();
     let mut lacking = plan();
@@ -243,12 +243,12 @@ fn after_reclassing_no_entry_walks_the_lines_of_retired_queues_again() {
     assert_eq!(
         older(&floor),
         0,
-        "back in the line it is of the plan in force"
+        "a requeued conversation uses the active configuration"
     );
 }
 
 #[test]
-fn a_plan_by_which_an_agent_can_never_hold_it_lets_the_own_line_go() {
+fn personal_queue_is_released_if_new_config_leaves_too_little_capacity() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -264,7 +264,7 @@ fn a_plan_by_which_an_agent_can_never_hold_it_lets_the_own_line_go() {
 }
 
 #[test]
-fn a_conversation_read_by_a_later_plan_has_that_plans_timers_in_the_index() {
+fn repinned_conversation_gets_deadlines_of_new_config() {
     let mut floor = Floor::new();
     let with_gone_ms = |ms: u64| {
         let mut content = plan();
@@ -278,13 +278,13 @@ fn a_conversation_read_by_a_later_plan_has_that_plans_timers_in_the_index() {
         floor.adopt(version, with_gone_ms(100_000));
         floor.open(&format!("c{version}"));
     }
-    // `Floor::apply` has checked after each entry that no deadline is too late.
+    // `TestAcd::apply` has checked after each entry that no indexed deadline is too late.
     floor.wait_ms(100_000);
     assert!(matches!(floor.phase(id), Phase::Closed(_)));
 }
 
 #[test]
-fn twenty_plans_one_after_the_other_keep_every_line_and_its_order() {
+fn many_config_changes_keep_queue_order() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
     });
@@ -305,7 +305,7 @@ fn twenty_plans_one_after_the_other_keep_every_line_and_its_order() {
 }
 
 #[test]
-fn conversations_of_plans_above_the_limit_move_1024_an_entry() {
+fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
     let mut floor =
         Floor::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
     for n in 0..1_500 {
@@ -341,14 +341,15 @@ fn conversations_of_plans_above_the_limit_move_1024_an_entry() {
 }
 
 #[test]
-fn a_queue_that_is_back_serves_what_waited_in_it_by_its_new_rules() {
+fn restored_queue_applies_new_rules_to_waiting_work() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().waiting_max = 5_000;
     });
     let ids: Vec<_> = (0..2)
         .map(|n| floor.open_in(&format!("c{n}"), "billing"))
         .collect();
-    // More than one entry moves, so that some are still judged by the plan that lacks their queue.
+    // Open more than one entry can update, so that some conversations still use the configuration
+    // without their queue.
     for n in 2..RECLASS_MAX + 10 {
         let mut open = floor.open_command(&format!("c{n}"));
         open.queue = Some(queue("billing"));
@@ -374,7 +375,8 @@ fn a_queue_that_is_back_serves_what_waited_in_it_by_its_new_rules() {
     let ben = back.agents.get_mut(&agent("ben")).unwrap();
     ben.skills.insert(skill("law"), Level(1));
     floor.adopt(3, back);
-    // `Floor::adopt` has compared the lines with those of a cell that was read from a snapshot.
+    // `TestAcd::activate_config` has checked the queue indexes against ones rebuilt from the
+    // records.
     assert!(floor.cell.more_due());
     assert_eq!(floor.line("billing")[..2], ids);
     floor.ready("ana");

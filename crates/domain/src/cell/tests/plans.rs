@@ -1,6 +1,7 @@
-//! Random floor plans.
-//! Promise: each bit of the number decides one thing.
-//! Not here: when they are adopted (the property test).
+//! Generates routing configurations for the property tests.
+//!
+//! Each bit of the input number selects one feature. `property_test` decides when they are
+//! activated.
 
 use super::support::*;
 use crate::expression::Expression;
@@ -34,7 +35,8 @@ pub(super) fn random_plan(n: u16) -> FloorPlan {
         billing.on_agent_lost = OnAgentLost::Hold;
         billing.paused = n & 256 != 0;
         billing.boost_ms_max = 5_000;
-        // Later than the other queue's: an agent with work of both loses the one and keeps the other.
+        // This is longer than the timeout of `sales`, so an agent with work in both queues can lose
+        // one conversation and keep the other.
         billing.timers.agent_lost_ms = 90_000;
     }
     let sales = plan.queues.get_mut(&queue("sales")).unwrap();
@@ -75,7 +77,8 @@ pub(super) fn random_plan(n: u16) -> FloorPlan {
     plan
 }
 
-/// What customers of other cells give for who knows the law well.
+/// Returns the extra cost for other cells of using an agent with the law skill at level 2 or
+/// higher.
 fn lawyers_cost() -> AgentCost {
     AgentCost {
         agents: Expression::compile("skill.law >= 2").unwrap(),

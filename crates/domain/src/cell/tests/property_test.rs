@@ -1,4 +1,5 @@
-//! Random interleavings of everything that can happen; invariants after each step, replay twice.
+//! Property tests over random interleavings of commands. They check the invariants after every step
+//! and verify that replaying the log is deterministic.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use crate::cell::{Applied, Cell, State};
 use crate::ids::*;
 use crate::plan::*;
 
-/// One random step: what, and numbers that choose among what there is.
+/// One random step: the kind of command, and random values that select its target and variant.
 #[derive(Debug, Clone)]
 struct Step {
     kind: u8,
@@ -29,32 +30,36 @@ struct Step {
     ms: u64,
 }
 
-/// Interleavings of the first property; the others need more work for each. Some ten seconds in all.
+/// Number of cases for the invariant test. The other tests run fewer because each case costs more.
+/// Together they take about ten seconds.
 const CASES: u32 = 280;
-/// Pairs of an offer and older or younger work of another line that the runs must come to at least.
+/// The runs must exceed this number of comparisons between an offer and work waiting in another
+/// queue or channel.
 const OVERTAKES_MANY: usize = 100;
 const AGENTS: [&str; 4] = ["ana", "ben", "cem", "dea"];
 
-/// Steps of this kind and those above it wait for the next deadline and let it fire.
+/// Step kinds from this value up to `ANY_DEADLINE` advance time to the next deadline and fire it.
 const NEXT_DEADLINE: u8 = 38;
-/// Steps of this kind wait for a deadline that may be far away.
+/// The step kind that advances time to a random deadline, which may be far in the future.
 const ANY_DEADLINE: u8 = 41;
-/// Steps of this kind lose the agent who has the conversation; where nobody has it, one comes back.
+/// The step kind that marks the conversation's owner as lost or, if it has no owner, marks an agent
+/// as alive.
 const OWNER_LOST: u8 = 42;
-/// Steps of this kind go on with what an agent has: a reply, a hold, the customer's word.
+/// The step kind that advances an owned conversation with a reply, a hold or a customer message.
 const GO_ON: u8 = 43;
-/// Steps of this kind are a supervisor's: work taken from its agent, an agent named for it.
+/// The step kind in which a supervisor requeues or assigns a conversation.
 const SUPERVISED: u8 = 44;
-/// Steps of this kind pause a queue or let it go on.
+/// The step kind that pauses, resumes or overflows a queue, or changes a shift.
 const STEERED: u8 = 45;
 
-/// Runs whose first step says so adopt plans far more often than anybody does.
+/// At least one run must exceed this configuration version. Some runs, selected by their first
+/// step, change the configuration unrealistically often.
 const PLANS_MANY: u64 = 20;
 
-/// What a step works on.
+/// The conversation, actor, agent and customer that a step applies to.
 struct Chosen {
     id: ConversationId,
-    /// The owner, or the customer where there is none.
+    /// The conversation's owner, or the customer if it has none.
     by: Actor,
     agent: &'static str,
     customer: String,
@@ -71,7 +76,7 @@ fn choose(floor: &Floor, step: &Step) -> Option<Chosen> {
         .copied()
         .filter(|id| !floor.phase(*id).is_over())
         .collect();
-    // Every third step goes on with what an agent has, so that it comes to holds and their ends.
+    // One step in three picks an owned conversation, so that runs reach holds and their timeouts.
     let owned: Vec<ConversationId> = live
         .iter()
         .copied()
@@ -97,7 +102,7 @@ fn choose(floor: &Floor, step: &Step) -> Option<Chosen> {
     })
 }
 
-/// Turns a step into a command that fits what there is.
+/// Turns a random step into a command that fits the current state.
 fn resolve(floor: &mut Floor, step: &Step) -> Command {
     let Some(chosen) = choose(floor, step) else {
         return Command::Open(floor.open_command("c0"));
@@ -274,7 +279,7 @@ fn answer(floor: &mut Floor, step: &Step, id: ConversationId) -> Command {
         }),
         12 => Command::OfferShown(floor.offer_ref(id)),
         _ => Command::Tick(Tick {
-            // Every other time nobody can be reached.
+            // Half of the time, all agents are unreachable.
             unreachable: floor
                 .state()
                 .agents()
@@ -345,12 +350,13 @@ fn sessions(floor: &mut Floor) {
         .collect();
 }
 
-/// What the steps of several runs have reached.
+/// Coverage statistics accumulated over several runs.
 #[derive(Default)]
 struct Reached {
-    /// Ticks that fired a deadline, by its kind.
+    /// The number of deadlines fired, by kind.
     fired: BTreeMap<&'static str, u32>,
-    /// Offers beside which older work of another line was offerable to the same agent.
+    /// The number of times an offer was compared with work in another queue or channel that the
+    /// same agent could have taken.
     compared: usize,
 }
 
@@ -365,7 +371,8 @@ impl Reached {
     }
 }
 
-/// The time at which a deadline comes up of what is not over: the next one, or for some steps any one.
+/// Returns the deadline that this step advances time to: the next one of an open conversation, or a
+/// random one for `ANY_DEADLINE`. Returns `None` for other step kinds.
 fn awaited(floor: &Floor, step: &Step) -> Option<CellTime> {
     let state = floor.state();
     let live = state.derived.deadlines.iter().filter(|(_, index)| {
@@ -380,12 +387,12 @@ fn awaited(floor: &Floor, step: &Step) -> Option<CellTime> {
     }
 }
 
-/// Runs the steps; the log that they made.
+/// Runs the steps and returns the cell, the log entries and their results.
 fn run(steps: &[Step]) -> (Floor, Vec<Entry>, Vec<Applied>) {
     run_noting(steps, &mut Reached::default())
 }
 
-/// The same, noting what was reached.
+/// Like `run`, but also records coverage statistics.
 fn run_noting(steps: &[Step], reached: &mut Reached) -> (Floor, Vec<Entry>, Vec<Applied>) {
     let mut floor = Floor::with(|plan| *plan = random_plan(4));
     let first = Entry {
@@ -482,22 +489,22 @@ fn every_invariant_holds_after_every_step_of_any_interleaving() {
             Ok(())
         })
         .unwrap();
-    assert!(plans.get() > PLANS_MANY, "no run adopted many plans");
+    assert!(plans.get() > PLANS_MANY, "no run changed the configuration often enough");
     let Reached { fired, compared } = reached.into_inner();
     for kind in KINDS {
         assert!(
             fired.contains_key(kind),
-            "never in any run: {kind}; {fired:?}"
+            "deadline {kind} never fired in any run; fired: {fired:?}"
         );
     }
     assert!(
         compared > OVERTAKES_MANY,
-        "only {compared} offers beside work of another line"
+        "only {compared} offers were compared with work in another queue or channel"
     );
 }
 
 #[test]
-fn the_same_log_gives_the_same_state_through_a_snapshot_at_any_point() {
+fn replay_is_deterministic_with_snapshot_at_any_point() {
     runner(CASES / 2)
         .run(&(steps(80..260), any::<u16>()), |(steps, cut)| {
             let (floor, log, applied) = run(&steps);
@@ -518,7 +525,7 @@ fn the_same_log_gives_the_same_state_through_a_snapshot_at_any_point() {
 }
 
 #[test]
-fn when_everybody_is_there_every_line_drains() {
+fn every_queue_drains_when_all_agents_are_ready() {
     runner(CASES / 4)
         .run(&steps(50..150), |steps| {
             let (mut floor, _, _) = run(&steps);
@@ -568,7 +575,7 @@ fn when_everybody_is_there_every_line_drains() {
                 .conversations()
                 .filter(|found| found.is_waiting())
                 .count();
-            prop_assert_eq!(left, 0, "a line did not drain");
+            prop_assert_eq!(left, 0, "a queue did not drain");
             Ok(())
         })
         .unwrap();

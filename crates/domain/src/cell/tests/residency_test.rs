@@ -1,4 +1,5 @@
-//! Customers who may be served at some sites alone: in the own cell, through claims and by name.
+//! Tests for residency restrictions, which limit the sites that can serve a customer. They cover
+//! local routing, remote agent requests and transfers to a named agent.
 
 use super::pair::{Pair, to_guest};
 use super::support::*;
@@ -12,7 +13,8 @@ use crate::cell::version::RETURNS_SINCE;
 use crate::ids::*;
 use crate::plan::*;
 
-/// Customers of `web` may be served at `fra` and `muc`; ana sits at `fra`, ben and cem at `iad`.
+/// Restricts customers of `web` to the sites `fra` and `muc`. Ana works at `fra`, and ben and cem
+/// work at `iad`.
 fn bound(plan: &mut FloorPlan) {
     for name in ["ben", "cem"] {
         plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
@@ -34,7 +36,7 @@ fn outside(name: &str) -> Refusal {
 }
 
 #[test]
-fn a_free_agent_outside_is_passed_by_and_named_with_the_reason() {
+fn agent_outside_residency_is_skipped_with_reason() {
     let mut floor = Floor::with(bound);
     floor.log_in("ben");
     let id = floor.open("ann");
@@ -58,7 +60,7 @@ fn a_free_agent_outside_is_passed_by_and_named_with_the_reason() {
 }
 
 #[test]
-fn nobody_passes_a_conversation_on_to_an_agent_outside() {
+fn transfer_to_agent_outside_residency_is_refused() {
     let mut floor = Floor::with(bound);
     floor.log_in("ana");
     let id = floor.active("ann");
@@ -72,7 +74,7 @@ fn nobody_passes_a_conversation_on_to_an_agent_outside() {
         floor.transfer(id, by.clone(), to_guest("cem", true)),
         Err(outside("cem"))
     );
-    // Another line does not change where the customer may be served.
+    // Moving to another queue does not change the residency restriction.
     floor.not_ready("ana");
     floor
         .transfer(id, by, Target::Queue(queue("billing")))
@@ -90,7 +92,7 @@ fn nobody_passes_a_conversation_on_to_an_agent_outside() {
 }
 
 #[test]
-fn another_cell_gives_nobody_outside_though_its_own_plan_knows_no_bound() {
+fn remote_cell_enforces_residency_missing_from_its_own_config() {
     let mut pair = Pair::with(|plan| {
         for name in ["ben", "cem"] {
             plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
@@ -123,7 +125,7 @@ fn another_cell_gives_nobody_outside_though_its_own_plan_knows_no_bound() {
     assert_eq!(
         in_line(&pair),
         0,
-        "nobody there could ever come free for it"
+        "the request is not queued because no eligible agent is signed in"
     );
     pair.west.log_in("ana");
     pair.claim(id).unwrap();
@@ -134,27 +136,27 @@ fn another_cell_gives_nobody_outside_though_its_own_plan_knows_no_bound() {
 }
 
 #[test]
-fn what_waits_in_another_cells_line_is_served_within_its_bound() {
+fn queued_remote_request_respects_residency() {
     let mut pair = Pair::with(bound);
     pair.west.log_in("ana");
     pair.west.not_ready("ana");
     let first = pair.east.open("ann");
     pair.west.ready("ana");
-    // Voice takes all of her: she is busy, and may come free.
+    // A call uses all of ana's capacity, so she is busy but can become available.
     let busy = pair.west.open_on("zoe", "voice");
     assert_eq!(pair.west.offered_to(busy).as_deref(), Some("ana"));
     pair.claim_or_wait(first, true).unwrap();
     pair.talk();
     pair.west.log_in("ben");
     pair.talk();
-    assert_eq!(pair.east.offered_to(first), None, "ben sits outside");
+    assert_eq!(pair.east.offered_to(first), None, "ben's site is not allowed");
     pair.west.decline(busy).unwrap();
     pair.talk();
     assert_eq!(pair.east.offered_to(first).as_deref(), Some("ana"));
 }
 
 #[test]
-fn a_new_bound_holds_for_those_who_wait_and_for_the_agent_who_knows_them() {
+fn new_residency_applies_to_waiting_work_and_last_agent_routing() {
     let mut floor = Floor::with(|plan| {
         let sales = plan.queues.get_mut(&queue("sales")).unwrap();
         sales.sticky = Some(Sticky {
@@ -185,7 +187,7 @@ fn a_new_bound_holds_for_those_who_wait_and_for_the_agent_who_knows_them() {
 }
 
 #[test]
-fn a_new_bound_takes_customers_from_agents_outside_and_says_why() {
+fn new_residency_requeues_work_of_outside_agents_with_remark() {
     let mut floor = Floor::new();
     floor.log_in("ben");
     let active = floor.active("ann");
@@ -197,7 +199,7 @@ fn a_new_bound_takes_customers_from_agents_outside_and_says_why() {
     bound(&mut bounded);
     floor.adopt(2, bounded);
     let all = [active, held, offered];
-    assert_eq!(floor.line("sales"), all, "each at its place");
+    assert_eq!(floor.line("sales"), all, "each conversation keeps its queue position");
     assert_eq!(floor.used("ben"), 0);
     let remarks = all.map(|id| floor.conversation(id).remarks.len());
     assert_eq!(remarks, [1, 1, 0]);
@@ -210,7 +212,7 @@ fn a_new_bound_takes_customers_from_agents_outside_and_says_why() {
 }
 
 #[test]
-fn a_new_bound_takes_customers_from_an_agent_whom_the_plan_lacks_by_now_as_well() {
+fn new_residency_requeues_work_of_removed_agent() {
     let mut floor = Floor::with(|plan| {
         plan.agents.get_mut(&agent("ben")).unwrap().site = site("iad");
     });
@@ -224,7 +226,7 @@ fn a_new_bound_takes_customers_from_an_agent_whom_the_plan_lacks_by_now_as_well(
     assert_eq!(floor.used("ben"), 0);
 }
 
-/// Takes the account `web` out of the floor plan.
+/// Removes the channel account `web` from the routing configuration.
 fn without_web(floor: &mut Floor, version: u64) {
     let mut content = (**floor.state().plan().unwrap()).clone();
     content.accounts.remove(&AccountId::new("web").unwrap());
@@ -232,7 +234,7 @@ fn without_web(floor: &mut Floor, version: u64) {
 }
 
 #[test]
-fn what_is_open_keeps_its_bound_when_the_floor_plan_lacks_its_account_by_now() {
+fn open_conversation_keeps_residency_after_account_is_removed() {
     let mut floor = Floor::with(bound);
     floor.log_in("ben");
     let id = floor.open("ann");
@@ -250,11 +252,11 @@ fn what_is_open_keeps_its_bound_when_the_floor_plan_lacks_its_account_by_now() {
     floor.close_by(id, by).unwrap();
     drop(floor.finish(id));
     floor.adopt(4, (**floor.state().plan().unwrap()).clone());
-    assert!(floor.state().meta().bounds.is_empty(), "nobody needs it");
+    assert!(floor.state().meta().bounds.is_empty(), "the restriction is dropped once no conversation needs it");
 }
 
 #[test]
-fn a_new_bound_takes_customers_from_agents_of_other_cells_too() {
+fn new_residency_requeues_work_of_remote_agents() {
     let mut pair = Pair::new();
     pair.west.log_in("ben");
     let id = pair.active("ann");
@@ -267,7 +269,7 @@ fn a_new_bound_takes_customers_from_agents_of_other_cells_too() {
 }
 
 #[test]
-fn who_sits_outside_by_a_plan_that_the_other_cell_lacks_yet_takes_up_nothing_that_was_on_hold() {
+fn agent_moved_outside_residency_by_newer_config_cannot_resume_held_work() {
     let mut pair = Pair::with(bound);
     pair.west.apply(Command::RaiseVersion(RETURNS_SINCE));
     pair.west.log_in("ana");
@@ -286,7 +288,7 @@ fn who_sits_outside_by_a_plan_that_the_other_cell_lacks_yet_takes_up_nothing_tha
 }
 
 #[test]
-fn nobody_loses_an_offer_to_an_agent_who_returns_and_sits_outside_by_now() {
+fn returning_agent_outside_residency_does_not_reclaim_offer() {
     let mut floor = Floor::new();
     floor.apply(Command::RaiseVersion(RETURNS_SINCE));
     floor.log_in("ben");
@@ -301,7 +303,8 @@ fn nobody_loses_an_offer_to_an_agent_who_returns_and_sits_outside_by_now() {
     assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
 }
 
-/// More customers than one entry moves to the lines of a new plan.
+/// Opens more conversations than one log entry can move to the routing classes of a new
+/// configuration.
 fn open_many(floor: &mut Floor, name: &str) {
     for n in 0..1_100 {
         let mut open = floor.open_command(&format!("c{n}"));
@@ -317,9 +320,10 @@ fn open_many(floor: &mut Floor, name: &str) {
     }
 }
 
-/// Ana and ben are full. Nobody serves the many who wait for `billing`, and eve came after them.
+/// Ana and ben are at capacity. No agent can serve the many conversations waiting in `billing`, and
+/// eve arrives after them.
 #[test]
-fn nobody_outside_a_new_bound_is_asked_at_the_same_time_as_somebody_within() {
+fn simultaneous_offers_respect_new_residency() {
     let asks_two = |plan: &mut FloorPlan| {
         plan.queues.get_mut(&queue("sales")).unwrap().offer_to = 2;
         let billing = plan.queues.get_mut(&queue("billing")).unwrap();
@@ -347,7 +351,7 @@ fn nobody_outside_a_new_bound_is_asked_at_the_same_time_as_somebody_within() {
 }
 
 #[test]
-fn a_new_bound_holds_for_the_end_of_a_long_line_as_well() {
+fn new_residency_applies_to_tail_of_long_queue() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
     });
@@ -359,5 +363,5 @@ fn a_new_bound_holds_for_the_end_of_a_long_line_as_well() {
     let mut bounded = plan();
     bound(&mut bounded);
     floor.adopt(2, bounded);
-    assert_eq!(floor.used("ben"), 0, "who has handed everybody over");
+    assert_eq!(floor.used("ben"), 0, "ben should have no conversations or offers left");
 }

@@ -1,4 +1,4 @@
-//! Claims about those who come back: customers to the agent who knows them, agents to their work.
+//! Tests for last-agent routing of returning customers, and for the ramp-up of agents who sign in.
 
 use super::support::*;
 use crate::cell::command::{Command, HandOff};
@@ -6,7 +6,7 @@ use crate::cell::conversation::Phase;
 use crate::ids::{ConversationId, OwnerEpoch};
 use crate::plan::{Sticky, StickyIf, Urgency};
 
-/// Returning customers wait a minute for the agent who knows them.
+/// Returns a cell in which returning customers wait up to a minute for their last agent.
 fn sticky(only_if: StickyIf) -> Floor {
     Floor::with(|plan| {
         for queue in plan.queues.values_mut() {
@@ -19,14 +19,14 @@ fn sticky(only_if: StickyIf) -> Floor {
     })
 }
 
-/// Opened by a customer whom this agent served last, as the leader has found out.
+/// Opens a conversation for which the leader has identified the customer's last agent.
 fn comes_back(floor: &mut Floor, customer: &str, served_by: &str) -> ConversationId {
     let mut open = floor.open_command(customer);
     open.served_by = Some(agent(served_by));
     floor.opened(open).conversation
 }
 
-/// Gives an agent as much work as fits.
+/// Fills the agent's capacity with accepted conversations and returns them.
 fn fill(floor: &mut Floor, name: &str) -> Vec<ConversationId> {
     let full = (0..4).map(|nth| {
         let id = floor.open(&format!("{name}-{nth}"));
@@ -38,14 +38,14 @@ fn fill(floor: &mut Floor, name: &str) -> Vec<ConversationId> {
 }
 
 #[test]
-fn a_customer_who_comes_back_is_kept_for_a_while_for_the_agent_who_knows_them() {
+fn returning_customer_waits_for_last_agent() {
     let mut floor = sticky(StickyIf::Ready);
     floor.log_in("ana");
     let work = fill(&mut floor, "ana");
     floor.log_in("ben");
     let back = comes_back(&mut floor, "zoe", "ana");
     let other = floor.open("max");
-    assert_eq!(floor.offered_to(back), None, "ben is free, ana has no room");
+    assert_eq!(floor.offered_to(back), None, "ben is available, but the conversation waits for ana");
     assert_eq!(floor.offered_to(other).as_deref(), Some("ben"));
     let by = floor.owner_actor(work[0]);
     floor.close_by(work[0], by).unwrap();
@@ -54,7 +54,7 @@ fn a_customer_who_comes_back_is_kept_for_a_while_for_the_agent_who_knows_them() 
 }
 
 #[test]
-fn after_that_time_anybody_serves_and_the_age_is_kept() {
+fn last_agent_wait_times_out_and_keeps_age() {
     let mut floor = sticky(StickyIf::Ready);
     floor.log_in("ana");
     fill(&mut floor, "ana");
@@ -69,7 +69,7 @@ fn after_that_time_anybody_serves_and_the_age_is_kept() {
 }
 
 #[test]
-fn nobody_waits_for_an_agent_who_is_not_what_the_queue_asks_for() {
+fn last_agent_wait_requires_configured_availability() {
     for (only_if, on_a_break, busy) in [
         (StickyIf::Free, false, false),
         (StickyIf::Ready, false, true),
@@ -93,7 +93,7 @@ fn nobody_waits_for_an_agent_who_is_not_what_the_queue_asks_for() {
 }
 
 #[test]
-fn who_talks_to_a_bot_first_comes_back_to_the_agent_too() {
+fn last_agent_routing_applies_after_bot_hand_off() {
     let mut floor = sticky(StickyIf::Ready);
     floor.log_in("ben");
     floor.log_in("ana");
@@ -111,12 +111,12 @@ fn who_talks_to_a_bot_first_comes_back_to_the_agent_too() {
     assert_eq!(
         floor.offered_to(id).as_deref(),
         Some("ana"),
-        "ben is idle for longer"
+        "ana is preferred although ben has been idle longer"
     );
 }
 
 #[test]
-fn a_class_that_the_intake_table_gave_goes_with_the_conversation() {
+fn intake_priority_survives_transfer() {
     let mut floor = Floor::with(|plan| {
         plan.intake = vec![crate::plan::IntakeRule {
             topic: Some("fraud".into()),
@@ -135,12 +135,12 @@ fn a_class_that_the_intake_table_gave_goes_with_the_conversation() {
     assert_eq!(floor.line("billing"), [urgent, other]);
 }
 
-/// One offer in ten seconds after a login.
+/// Returns a cell that limits agents to one offer every ten seconds after they sign in.
 fn ramped() -> Floor {
     Floor::with(|plan| plan.policy.ramp_ms = 10_000)
 }
 
-/// Those of these conversations that are offered to an agent or owned by that one.
+/// Counts the conversations in `all` that are offered to or owned by agent `name`.
 fn with(floor: &Floor, name: &str, all: &[ConversationId]) -> usize {
     let has = |id: &&ConversationId| {
         let found = floor.offered_to(**id).or_else(|| floor.owner(**id));
@@ -150,7 +150,7 @@ fn with(floor: &Floor, name: &str, all: &[ConversationId]) -> usize {
 }
 
 #[test]
-fn an_agent_who_comes_into_a_busy_floor_gets_one_conversation_after_another_until_the_load_is_that_of_the_others()
+fn new_agent_ramps_up_to_load_of_others()
  {
     let mut floor = ramped();
     floor.log_in("ana");
@@ -165,12 +165,12 @@ fn an_agent_who_comes_into_a_busy_floor_gets_one_conversation_after_another_unti
     assert_eq!(with(&floor, "ben", &waiting), 2);
     floor.accept(waiting[1]);
     floor.wait_ms(20_000);
-    assert_eq!(with(&floor, "ben", &waiting), 4, "as much as ana has");
+    assert_eq!(with(&floor, "ben", &waiting), 4, "ben has reached ana's load");
     assert_eq!(floor.state().agent(&agent("ben")).unwrap().ramp, None);
 }
 
 #[test]
-fn the_first_on_an_empty_floor_get_their_work_at_once() {
+fn first_agent_to_sign_in_has_no_ramp_up() {
     let mut floor = ramped();
     let waiting: Vec<_> = (0..4).map(|nth| floor.open(&format!("c{nth}"))).collect();
     floor.log_in("ana");

@@ -1,4 +1,4 @@
-//! Claims about agents whose shift ends.
+//! Tests for agents whose shift is ending or over.
 
 use super::support::*;
 use crate::cell::agent::Shift;
@@ -16,8 +16,8 @@ fn stands(floor: &mut Floor, name: &str, shift: Shift) {
 }
 
 #[test]
-fn near_the_end_of_a_shift_only_work_begins_that_is_done_in_time() {
-    // Both queues ask for the same, so that their work stands in one line.
+fn near_shift_end_agent_only_gets_work_that_fits() {
+    // Both queues have the same requirements, so their conversations share a routing class.
     let mut floor = Floor::new();
     floor.log_in("ana");
     let has_no_time_for = |floor: &mut Floor, too_long: &[&str]| {
@@ -37,7 +37,7 @@ fn near_the_end_of_a_shift_only_work_begins_that_is_done_in_time() {
 }
 
 #[test]
-fn near_the_end_of_a_shift_the_present_work_goes_on_and_no_other_begins() {
+fn ending_shift_keeps_current_work_and_gets_no_new_work() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let owned = floor.active("zoe");
@@ -51,7 +51,7 @@ fn near_the_end_of_a_shift_the_present_work_goes_on_and_no_other_begins() {
 }
 
 #[test]
-fn when_it_is_over_the_work_is_handed_over_with_a_remark_and_its_age() {
+fn shift_end_requeues_work_with_remark_and_age() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let owned = floor.active("zoe");
@@ -71,7 +71,7 @@ fn when_it_is_over_the_work_is_handed_over_with_a_remark_and_its_age() {
 }
 
 #[test]
-fn a_shift_stands_where_it_stood_when_its_agent_logs_in_again() {
+fn shift_state_persists_across_login() {
     let mut floor = Floor::new();
     stands(&mut floor, "ana", Shift::Over);
     floor.log_in("ana");
@@ -81,7 +81,7 @@ fn a_shift_stands_where_it_stood_when_its_agent_logs_in_again() {
 }
 
 #[test]
-fn who_writes_during_a_hold_does_not_go_to_an_agent_who_has_gone_home() {
+fn held_conversation_does_not_resume_with_off_shift_agent() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let held = floor.active("zoe");
@@ -93,7 +93,7 @@ fn who_writes_during_a_hold_does_not_go_to_an_agent_who_has_gone_home() {
 }
 
 #[test]
-fn nothing_waits_in_the_own_line_of_an_agent_who_has_gone_home() {
+fn transfer_to_personal_queue_of_off_shift_agent_is_refused() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -112,7 +112,7 @@ fn nothing_waits_in_the_own_line_of_an_agent_who_has_gone_home() {
 }
 
 #[test]
-fn a_line_whose_agents_take_nothing_more_has_nobody() {
+fn agent_with_ending_shift_does_not_count_as_staffed() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     stands(&mut floor, "ana", Shift::Ending);
@@ -120,7 +120,7 @@ fn a_line_whose_agents_take_nothing_more_has_nobody() {
 }
 
 #[test]
-fn whoever_waits_for_an_agent_whose_shift_ends_is_served_by_others() {
+fn personal_queue_is_released_when_shift_is_ending() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     floor.log_in("ben");
     floor.active("busy");

@@ -1,11 +1,11 @@
-//! Freezing, exporting and loading.
+//! Tests for taking, exporting and restoring snapshots.
 
 use super::support::*;
 use crate::cell::{Cell, LoadError, Part};
 use crate::ids::*;
 
 #[test]
-fn a_frozen_cell_does_not_change_with_the_living_one() {
+fn snapshot_is_isolated_from_later_changes() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -18,7 +18,7 @@ fn a_frozen_cell_does_not_change_with_the_living_one() {
 }
 
 #[test]
-fn parts_come_in_a_fixed_order_and_load_to_the_same_state() {
+fn snapshot_records_have_stable_order_and_restore_same_state() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     for n in 0..20 {
@@ -40,7 +40,7 @@ fn parts_come_in_a_fixed_order_and_load_to_the_same_state() {
 }
 
 #[test]
-fn parts_without_the_cells_numbers_or_the_plan_are_refused() {
+fn snapshot_without_metadata_or_config_is_rejected() {
     let floor = Floor::new();
     let parts: Vec<Part> = floor.cell.freeze().parts().collect();
     assert_eq!(
@@ -62,14 +62,15 @@ fn parts_without_the_cells_numbers_or_the_plan_are_refused() {
 }
 
 #[test]
-fn a_restored_replica_quarantines_in_the_same_order_as_the_one_that_lived_on() {
+fn restored_replica_quarantines_in_same_order_as_original() {
     let mut floor = Floor::with(|plan| {
         let law = crate::plan::Requirement::Skill(skill("law"), crate::plan::Level(1));
         plan.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
         let ana = plan.agents.get_mut(&agent("ana")).unwrap();
         ana.skills.insert(skill("law"), crate::plan::Level(1));
     });
-    // The class of billing is known first here, and after a restore that of sales.
+    // The original creates the routing class of billing first, whereas a restored replica creates
+    // that of sales first.
     let first = floor.open_in("first", "billing");
     floor.close_by(first, supervisor()).unwrap();
     for (customer, name) in [("a", "sales"), ("b", "billing"), ("c", "sales")] {

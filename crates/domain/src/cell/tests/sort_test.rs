@@ -1,4 +1,5 @@
-//! Conversations that are opened without a text, and what customers say later.
+//! Tests for conversations that open without a message and are classified when the customer first
+//! writes.
 
 use super::support::*;
 use crate::cell::command::{Command, Open, OutOfHours, Says, Sort, Target};
@@ -6,7 +7,7 @@ use crate::cell::version::RETURNS_SINCE;
 use crate::ids::{ConversationId, PlanVersion};
 use crate::plan::{FloorPlan, IntakeRule, Sticky, StickyIf, Urgency, WordRule};
 
-/// Whoever writes of an invoice goes to `billing`, urgently.
+/// Returns a cell that routes messages mentioning an invoice to `billing` with emergency priority.
 fn floor() -> Floor {
     floor_with(|_| {})
 }
@@ -32,12 +33,12 @@ fn without_a_word(floor: &mut Floor, customer: &str) -> ConversationId {
     floor.opened(open).conversation
 }
 
-/// The customer writes of an invoice, and the leader has read it.
+/// Sends a customer message about an invoice, followed by the leader's classification of it.
 fn writes(floor: &mut Floor, id: ConversationId) {
     writes_and(floor, id, |_| {});
 }
 
-/// The same, and the leader has found out more.
+/// Like `send_and_classify`, but lets the caller add to what the leader determined.
 fn writes_and(floor: &mut Floor, id: ConversationId, finds: impl FnOnce(&mut Open)) {
     floor.customer_says(id, "my invoice is wrong");
     let mut open = floor.open_command("anybody");
@@ -60,7 +61,7 @@ fn queue_of(floor: &Floor, id: ConversationId) -> String {
 }
 
 #[test]
-fn the_first_words_find_the_queue_and_the_wait_counts_from_the_opening() {
+fn first_message_selects_queue_and_wait_counts_from_open() {
     let mut floor = floor();
     let zoe = without_a_word(&mut floor, "zoe");
     let opened_at = floor.conversation(zoe).aged_from;
@@ -79,7 +80,7 @@ fn the_first_words_find_the_queue_and_the_wait_counts_from_the_opening() {
 }
 
 #[test]
-fn an_offer_is_taken_back_for_the_first_words_and_an_accept_is_not() {
+fn first_message_reroutes_offered_but_not_accepted_conversation() {
     let mut floor = floor();
     floor.log_in("ana");
     let offered = without_a_word(&mut floor, "zoe");
@@ -95,7 +96,7 @@ fn an_offer_is_taken_back_for_the_first_words_and_an_accept_is_not() {
 }
 
 #[test]
-fn what_a_supervisor_has_moved_stays_there_whatever_the_customer_writes() {
+fn supervisor_transfer_disables_classification() {
     let mut floor = floor();
     let id = without_a_word(&mut floor, "zoe");
     let to = Target::Queue(queue("billing"));
@@ -107,7 +108,7 @@ fn what_a_supervisor_has_moved_stays_there_whatever_the_customer_writes() {
 }
 
 #[test]
-fn whose_words_lead_to_a_paused_queue_waits_on_and_a_receipt_says_why() {
+fn classification_into_paused_queue_stays_and_records_reason() {
     let mut floor = Floor::with(|plan| {
         plan.intake = vec![IntakeRule {
             words: Some(Box::new(WordRule {
@@ -127,7 +128,7 @@ fn whose_words_lead_to_a_paused_queue_waits_on_and_a_receipt_says_why() {
 }
 
 #[test]
-fn whose_words_lead_to_a_closed_queue_waits_on_and_a_receipt_says_why() {
+fn classification_into_closed_queue_stays_and_records_reason() {
     let mut floor = floor();
     let id = without_a_word(&mut floor, "zoe");
     writes_and(&mut floor, id, |open| {
@@ -142,7 +143,8 @@ fn whose_words_lead_to_a_closed_queue_waits_on_and_a_receipt_says_why() {
     assert_eq!(**why, *"queue billing is closed at this hour");
 }
 
-/// Ana, who is on a break, knows those who come back; they wait a minute for her, at these queues. Ben is free.
+/// Returns a cell in which returning customers wait a minute for their last agent in the given
+/// queues. Ana is on a break and ben is available.
 fn known_to_ana(queues: &[&str]) -> Floor {
     let mut floor = floor_with(|plan| {
         for name in queues {
@@ -164,7 +166,7 @@ fn by_ana(open: &mut Open) {
 }
 
 #[test]
-fn first_words_lead_who_comes_back_to_the_agent_who_knows_them() {
+fn classification_applies_last_agent_routing() {
     for (is_raised, asked) in [(true, None), (false, Some("ben"))] {
         let mut floor = known_to_ana(&["billing"]);
         if is_raised {
@@ -180,7 +182,8 @@ fn first_words_lead_who_comes_back_to_the_agent_who_knows_them() {
     }
 }
 
-/// Whoever comes back without a word waits for ana, as in the queue to which the first words will lead.
+/// Returns a conversation that opened without a message and waits for ana, its last agent. Both
+/// queues use last-agent routing.
 fn waits_for_ana() -> (Floor, ConversationId) {
     let mut floor = known_to_ana(&["sales", "billing"]);
     floor.apply(Command::RaiseVersion(RETURNS_SINCE));
@@ -192,7 +195,7 @@ fn waits_for_ana() -> (Floor, ConversationId) {
 }
 
 #[test]
-fn who_waits_for_that_agent_already_does_not_begin_anew_with_the_first_words() {
+fn classification_does_not_restart_last_agent_wait() {
     let (mut floor, id) = waits_for_ana();
     floor.wait_ms(50_000);
     writes_and(&mut floor, id, by_ana);
@@ -204,7 +207,7 @@ fn who_waits_for_that_agent_already_does_not_begin_anew_with_the_first_words() {
 }
 
 #[test]
-fn who_has_waited_for_that_agent_in_vain_does_not_wait_once_more_with_the_first_words() {
+fn classification_does_not_repeat_expired_last_agent_wait() {
     let (mut floor, id) = waits_for_ana();
     floor.wait_ms(60_000);
     assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
@@ -214,7 +217,7 @@ fn who_has_waited_for_that_agent_in_vain_does_not_wait_once_more_with_the_first_
 }
 
 #[test]
-fn what_a_later_opening_says_of_the_customer_is_known_from_then_on() {
+fn later_open_updates_customer_details() {
     let mut floor = floor();
     let id = without_a_word(&mut floor, "zoe");
     let mut open = floor.open_command("zoe");

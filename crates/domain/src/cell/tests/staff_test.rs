@@ -1,4 +1,4 @@
-//! A supervisor's hands on conversations and agents: taken back, assigned, set not ready.
+//! Tests for supervisor actions on conversations and agents: requeue, assign and status override.
 
 use super::support::*;
 use crate::cell::agent::SetBy;
@@ -26,7 +26,7 @@ fn by_mia(why: &str) -> Option<Box<Order>> {
     }))
 }
 
-/// The remarks of a conversation: who wrote them and what.
+/// Returns the author and text of each remark on a conversation.
 fn remarks(floor: &Floor, id: ConversationId) -> Vec<(Author, String)> {
     let remarks = floor.conversation(id).remarks.iter();
     remarks
@@ -46,7 +46,7 @@ fn requeue_command(floor: &mut Floor, id: ConversationId) -> Requeue {
     }
 }
 
-/// A conversation that ana and ben have both declined, while both are free.
+/// Returns a conversation that ana and ben have both declined while available.
 fn declined_by_all(floor: &mut Floor, customer: &str) -> ConversationId {
     let id = floor.open(customer);
     floor.decline(id).unwrap();
@@ -56,7 +56,7 @@ fn declined_by_all(floor: &mut Floor, customer: &str) -> ConversationId {
 }
 
 #[test]
-fn work_that_a_supervisor_takes_from_its_agent_is_at_its_old_place_and_the_agent_is_not_asked_again()
+fn requeue_keeps_queue_position_and_excludes_agent()
  {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     floor.log_in("ana");
@@ -78,7 +78,7 @@ fn work_that_a_supervisor_takes_from_its_agent_is_at_its_old_place_and_the_agent
     assert_eq!(
         found.items.last().unwrap().kind,
         told,
-        "the customer is told"
+        "the transcript shows the requeue to the customer"
     );
     let why = "the customer complains";
     assert_eq!(
@@ -93,13 +93,13 @@ fn work_that_a_supervisor_takes_from_its_agent_is_at_its_old_place_and_the_agent
     assert!(matches!(late, Err(Refusal::NotOwner { .. })), "{late:?}");
     floor.close_by(younger, supervisor()).unwrap();
     floor.finish(younger).unwrap();
-    assert_eq!(floor.offered_to(id), None, "as after a decline");
+    assert_eq!(floor.offered_to(id), None, "ana is excluded as if she had declined");
     floor.wait_ms(60_000);
     assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
 }
 
 #[test]
-fn a_late_answer_to_an_offer_that_a_supervisor_took_back_learns_that() {
+fn late_accept_after_requeue_is_refused_as_rescinded() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -131,7 +131,7 @@ fn a_late_answer_to_an_offer_that_a_supervisor_took_back_learns_that() {
 }
 
 #[test]
-fn assigned_work_is_offered_to_that_agent_ahead_of_the_line_and_keeps_its_place() {
+fn assignment_bypasses_queue_order_and_keeps_position() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.log_in("ben");
@@ -149,7 +149,7 @@ fn assigned_work_is_offered_to_that_agent_ahead_of_the_line_and_keeps_its_place(
     assert_eq!(receipt.ordered, by_mia("knows the case"));
     assert_eq!(floor.line("sales"), [older]);
     floor.wait_ms(20_000);
-    assert_eq!(floor.line("sales"), [older, id], "nobody answered");
+    assert_eq!(floor.line("sales"), [older, id], "the expired offer returns the conversation to its position");
     floor.wait_ms(10_000);
     floor.assign(id, "ben", false).unwrap();
     floor.accept(id);
@@ -157,7 +157,7 @@ fn assigned_work_is_offered_to_that_agent_ahead_of_the_line_and_keeps_its_place(
 }
 
 #[test]
-fn an_agent_who_is_full_not_ready_lost_or_unskilled_is_assigned_nothing() {
+fn assignment_to_unavailable_or_unskilled_agent_is_refused() {
     let law = Requirement::Skill(skill("law"), Level(1));
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
@@ -179,7 +179,7 @@ fn an_agent_who_is_full_not_ready_lost_or_unskilled_is_assigned_nothing() {
         needed,
     };
     assert_eq!(floor.assign(id, "ben", false), Err(full.clone()));
-    assert_eq!(floor.assign(id, "ben", true), Err(full), "never enough");
+    assert_eq!(floor.assign(id, "ben", true), Err(full), "ben can never have enough capacity");
     let unskilled = Refusal::AgentNotSkilled {
         agent: ben,
         queue: queue("billing"),
@@ -211,14 +211,14 @@ fn an_agent_who_is_full_not_ready_lost_or_unskilled_is_assigned_nothing() {
 }
 
 #[test]
-fn assigned_work_that_may_wait_stands_in_that_agents_own_line() {
+fn assignment_with_wait_uses_personal_queue() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
     let id = floor.open("zoe");
     floor.assign(id, "ana", true).unwrap();
     let Phase::Queued(waiting) = floor.phase(id).clone() else {
-        panic!("it does not wait")
+        panic!("the conversation should be queued")
     };
     assert_eq!(
         (waiting.prefer, waiting.held),
@@ -230,13 +230,13 @@ fn assigned_work_that_may_wait_stands_in_that_agents_own_line() {
         (Found::ToOwnLine, Some(agent("ana")))
     );
     floor.log_in("ben");
-    assert_eq!(floor.offered_to(id), None, "nobody else is asked");
+    assert_eq!(floor.offered_to(id), None, "no other agent gets an offer");
     floor.ready("ana");
     assert_eq!(floor.offered_to(id).as_deref(), Some("ana"));
 }
 
 #[test]
-fn what_waits_for_one_agent_alone_is_given_to_everybody_by_a_requeue() {
+fn requeue_makes_exclusive_work_available_to_all_agents() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
@@ -247,7 +247,7 @@ fn what_waits_for_one_agent_alone_is_given_to_everybody_by_a_requeue() {
     assert_eq!(floor.offered_to(id).as_deref(), Some("ben"));
 }
 
-/// Where a conversation of the table below stands.
+/// The conversation stages covered by the table in `supervisor_actions`.
 const STAGES: [&str; 8] = [
     "bot",
     "queued",
@@ -256,7 +256,7 @@ const STAGES: [&str; 8] = [
     "on hold",
     "wrap-up",
     "closed",
-    "set aside",
+    "quarantined",
 ];
 
 fn stage(name: &str) -> (Floor, ConversationId) {
@@ -284,7 +284,7 @@ fn stage(name: &str) -> (Floor, ConversationId) {
             let by = floor.owner_actor(id);
             floor.close_by(id, by).unwrap();
         }
-        "set aside" => drop(
+        "quarantined" => drop(
             floor
                 .try_send(id, Actor::Customer, defects::IN_DECIDE)
                 .unwrap_err(),
@@ -297,7 +297,8 @@ fn stage(name: &str) -> (Floor, ConversationId) {
     (floor, id)
 }
 
-/// Owners, lines and offers of a conversation; its end counts as one.
+/// Counts the owners, queues and offers that hold a conversation. An ended conversation counts as
+/// one.
 fn places(floor: &Floor, id: ConversationId) -> usize {
     let phase = floor.phase(id);
     if phase.is_over() {
@@ -339,7 +340,8 @@ fn release(floor: &mut Floor, id: ConversationId) -> Reply {
     }))
 }
 
-/// Each act with what it comes to at each stage, in the order of `STAGES`.
+/// Returns each supervisor action with its name and its expected outcome at each stage, in the
+/// order of `STAGES`.
 fn hands() -> [(&'static str, Hand, &'static str); 7] {
     [
         (
@@ -381,7 +383,7 @@ fn hands() -> [(&'static str, Hand, &'static str); 7] {
 }
 
 #[test]
-fn after_every_act_at_every_stage_there_is_one_owner_or_one_line() {
+fn every_action_at_every_stage_leaves_one_owner_or_queue() {
     for (act, hand, expected) in hands() {
         for (name, expected) in STAGES.into_iter().zip(expected.split(' ')) {
             let (mut floor, id) = stage(name);
@@ -396,16 +398,16 @@ fn after_every_act_at_every_stage_there_is_one_owner_or_one_line() {
             assert_eq!(places(&floor, id), 1, "{act}, {name}: {phase:?}");
             assert_eq!(floor.conversation(id).aged_from, aged_from, "{act}, {name}");
             let raised = act == "release" || floor.epoch(id) > epoch;
-            assert!(raised, "{act}, {name}: the epoch stays");
+            assert!(raised, "{act}, {name}: the owner epoch did not increase");
             let mut receipts = floor.conversation(id).receipts.iter();
             let told = receipts.any(|receipt| receipt.ordered.is_some());
-            assert!(told, "{act}, {name}: no receipt tells who");
+            assert!(told, "{act}, {name}: no routing decision names the supervisor");
         }
     }
 }
 
 #[test]
-fn the_same_act_twice_is_done_once_and_an_id_stands_for_one_content() {
+fn supervisor_actions_are_idempotent_and_reject_reused_ids() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -446,7 +448,7 @@ fn the_same_act_twice_is_done_once_and_an_id_stands_for_one_content() {
 }
 
 #[test]
-fn supervisors_fill_a_table_of_their_own() {
+fn supervisors_have_separate_idempotency_quota() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -468,7 +470,7 @@ fn supervisors_fill_a_table_of_their_own() {
 }
 
 #[test]
-fn a_reason_is_at_most_1_kib_and_one_without_room_keeps_nobody_from_acting() {
+fn reason_is_limited_to_1_kib_and_full_conversation_does_not_block_action() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -491,7 +493,7 @@ fn a_reason_is_at_most_1_kib_and_one_without_room_keeps_nobody_from_acting() {
         note: Some(Body::clear(&"x".repeat(1_025))),
     }));
     assert_eq!(noted, long);
-    // 16 texts of 64 KiB fill the conversation to the byte.
+    // Sixteen messages of 64 KiB fill the conversation exactly.
     let first = "hello".len();
     for n in 0..16 {
         let bytes = 65_536 - if n == 0 { first } else { 0 };
@@ -524,12 +526,12 @@ fn tea() -> Intent {
 }
 
 #[test]
-fn a_supervisors_not_ready_says_who_and_why_and_reconnecting_does_not_undo_it() {
+fn status_override_records_supervisor_and_survives_reconnect() {
     let mut floor = Floor::new();
     let session = floor.log_in("ana");
     let id = floor.open("zoe");
     set_by_mia(&mut floor, "ana", tea(), "she asked for it").unwrap();
-    assert_eq!(floor.offered_to(id), None, "the offer is taken back");
+    assert_eq!(floor.offered_to(id), None, "the offer is rescinded");
     let record = floor.state().agent(&agent("ana")).unwrap();
     let set_by = SetBy {
         staff: staff(),
@@ -546,7 +548,7 @@ fn a_supervisors_not_ready_says_who_and_why_and_reconnecting_does_not_undo_it() 
 }
 
 #[test]
-fn a_supervisor_makes_nobody_ready_who_has_chosen_not_to_be() {
+fn supervisor_cannot_override_agents_not_ready_with_ready() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     floor.not_ready("ana");
@@ -558,14 +560,14 @@ fn a_supervisor_makes_nobody_ready_who_has_chosen_not_to_be() {
     assert_eq!(ready, refused);
     set_by_mia(&mut floor, "ana", tea(), "for the roster").unwrap();
     let ready = set_by_mia(&mut floor, "ana", Intent::Ready, "we need her");
-    assert_eq!(ready, refused, "her own choice lies under it");
+    assert_eq!(ready, refused, "ana's own choice still applies beneath the override");
     floor.ready("ana");
     let record = floor.state().agent(&agent("ana")).unwrap();
     assert_eq!((&record.intent, &record.set_by), (&Intent::Ready, &None));
 }
 
 #[test]
-fn a_supervisor_cannot_set_the_intent_of_an_agent_who_is_not_there() {
+fn supervisor_cannot_set_status_of_signed_out_agent() {
     let mut floor = Floor::new();
     let refused = set_by_mia(&mut floor, "ana", tea(), "who");
     let ana = agent("ana");

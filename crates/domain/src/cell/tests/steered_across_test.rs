@@ -1,4 +1,5 @@
-//! A supervisor's hands on work for which another cell is asked: one offer, and no units that are taken for nothing.
+//! Tests for supervisor actions on a conversation that has a remote agent request in progress.
+//! There must be only one offer and no leaked reservation.
 
 use super::pair::{Message, Pair, WEST};
 use super::support::*;
@@ -7,7 +8,8 @@ use crate::cell::conversation::Phase;
 use crate::ids::*;
 use crate::plan::*;
 
-/// Ana of the west is asked for what waits in the east, where ben serves it only if somebody names him.
+/// Makes `sales` require a skill that only ana has until overflow an hour later. Ben therefore gets
+/// its conversations only by direct assignment.
 fn trained(plan: &mut FloorPlan) {
     let sales = plan.queues.get_mut(&queue("sales")).unwrap();
     sales.requires = vec![Requirement::Skill(skill("law"), Level(1))];
@@ -20,7 +22,7 @@ fn trained(plan: &mut FloorPlan) {
     ana.skills.insert(skill("law"), Level(1));
 }
 
-/// How far a claim is.
+/// How far a remote agent request has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Far {
     Asked,
@@ -30,7 +32,8 @@ enum Far {
 
 const ALL: [Far; 3] = [Far::Asked, Far::Given, Far::Offered];
 
-/// A customer of the east for whom ana is asked, and the message that is under way.
+/// Returns a conversation of the east cell whose request for ana has reached the given stage, and
+/// the message that is still in flight.
 fn claimed(far: Far) -> (Pair, ConversationId, Option<Message>) {
     let mut pair = Pair::with(trained);
     pair.west.log_in("ana");
@@ -53,7 +56,7 @@ fn claimed(far: Far) -> (Pair, ConversationId, Option<Message>) {
     (pair, id, late)
 }
 
-/// What was under way arrives late, and all that is due is said.
+/// Delivers the late message, then exchanges all pending messages.
 fn settle(pair: &mut Pair, late: Option<Message>) {
     let answer = late.and_then(|late| pair.deliver(late));
     if let Some(answer) = answer {
@@ -65,7 +68,7 @@ fn settle(pair: &mut Pair, late: Option<Message>) {
 }
 
 #[test]
-fn whom_a_supervisor_names_has_the_only_offer_however_far_the_claim_on_another_agent_is() {
+fn assigned_agent_has_only_offer_at_every_request_stage() {
     for far in ALL {
         let (mut pair, id, late) = claimed(far);
         pair.east.assign(id, "ben", false).unwrap();
@@ -78,7 +81,7 @@ fn whom_a_supervisor_names_has_the_only_offer_however_far_the_claim_on_another_a
 }
 
 #[test]
-fn a_supervisor_may_name_another_agent_of_the_cell_that_is_asked() {
+fn supervisor_can_assign_another_agent_of_requested_cell() {
     for far in ALL {
         let (mut pair, id, late) = claimed(far);
         pair.west.log_in("cem");
@@ -95,7 +98,7 @@ fn a_supervisor_may_name_another_agent_of_the_cell_that_is_asked() {
 }
 
 #[test]
-fn what_a_supervisor_takes_from_an_agent_of_another_cell_does_not_come_straight_back() {
+fn requeue_excludes_remote_agent() {
     let (mut pair, id, _) = claimed(Far::Offered);
     pair.east.requeue(id).unwrap();
     settle(&mut pair, None);
@@ -107,7 +110,7 @@ fn what_a_supervisor_takes_from_an_agent_of_another_cell_does_not_come_straight_
 }
 
 #[test]
-fn an_agent_who_is_moved_to_another_group_keeps_an_offer_of_another_cell() {
+fn reassigned_agent_keeps_offer_from_other_cell() {
     let (mut pair, id, _) = claimed(Far::Offered);
     let moved = SetGroup {
         agent: agent("ana"),

@@ -1,6 +1,6 @@
-//! A cell with a floor plan, driven in sentences.
-//! Promise: each call is one log entry; invariants are checked after each.
-//! Not here: claims.
+//! The test harness: a cell with a routing configuration, and concise helpers to drive it.
+//!
+//! Every command is applied as its own log entry, and all invariants are checked after each entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,7 +95,8 @@ pub(crate) fn agent_plan(name: &str, capacity: u32) -> AgentPlan {
     }
 }
 
-/// Queues `sales` and `billing`, channels `web`, `app`, `voice`, agents ana, ben, cem with 100 units each.
+/// Returns the default test configuration: queues `sales` and `billing`, channels `web`, `app` and
+/// `voice`, and agents ana, ben and cem with 100 capacity units each.
 pub(crate) fn plan() -> FloorPlan {
     let account = |name: &str| AccountPlan {
         channel: channel(name),
@@ -143,7 +144,7 @@ pub(crate) fn plan() -> FloorPlan {
     }
 }
 
-/// A cell under test.
+/// A cell under test, with a manual clock, the current log index and the events of the last entry.
 pub(crate) struct Floor {
     pub cell: Cell,
     pub index: u64,
@@ -181,10 +182,11 @@ impl Floor {
         self.cell.state()
     }
 
-    /// A queue's numbers as a reader sees them now, whether an entry came or not.
+    /// Returns the queue's statistics at the test clock's current time, which may be later than the
+    /// last entry.
     pub fn queue_view(&self, name: &str) -> QueueView {
         let view = self.state().queue_view(&queue(name), CellTime(self.at));
-        view.expect("a queue of the plan")
+        view.expect("the queue should be configured")
     }
 
     pub fn adopt(&mut self, version: u64, plan: FloorPlan) -> Applied {
@@ -194,7 +196,7 @@ impl Floor {
         }))
     }
 
-    /// One entry at the present time; every invariant is checked after it.
+    /// Applies one entry at the current time and checks every invariant.
     pub fn apply(&mut self, command: Command) -> Applied {
         let before = self.cell.state().clone();
         self.index += 1;
@@ -224,7 +226,7 @@ impl Floor {
         rid(&format!("r{}", self.requests))
     }
 
-    /// Lets time pass and fires what is due, in order.
+    /// Advances the clock by `ms`, firing deadlines in order as they become due.
     pub fn wait_ms(&mut self, ms: u64) {
         let end = self.at + ms;
         while let Some(due) = self.cell.next_deadline().filter(|due| due.0 <= end) {
@@ -306,7 +308,7 @@ impl Floor {
         self.conversation(id).owner_epoch
     }
 
-    /// The agent to whom it is offered.
+    /// Returns the first agent who has an open offer for the conversation.
     pub fn offered_to(&self, id: ConversationId) -> Option<String> {
         match self.phase(id) {
             Phase::Offered(offered) => Some(offered.to[0].agent.to_string()),
@@ -318,14 +320,14 @@ impl Floor {
         self.phase(id).owner().map(ToString::to_string)
     }
 
-    /// The first open offer.
+    /// Returns the conversation's first open offer. Panics if it has none.
     pub fn offer_ref(&self, id: ConversationId) -> OfferRef {
         self.offer_refs(id).remove(0)
     }
 
     pub fn offer_refs(&self, id: ConversationId) -> Vec<OfferRef> {
         let Phase::Offered(offered) = self.phase(id) else {
-            panic!("not offered but {:?}", self.phase(id))
+            panic!("expected an open offer, but the phase is {:?}", self.phase(id))
         };
         let to_ref = |offer: &Offer| OfferRef {
             offer: offer.id,
@@ -360,7 +362,7 @@ impl Floor {
         self.ask(Command::Decline(decline))
     }
 
-    /// An active conversation of this agent, the only one logged in so far.
+    /// Opens a conversation and accepts the resulting offer. Panics if no agent is available.
     pub fn active(&mut self, customer: &str) -> ConversationId {
         let id = self.open(customer);
         self.accept(id);
@@ -375,7 +377,7 @@ impl Floor {
         }
     }
 
-    /// The owner as an actor.
+    /// Returns the conversation's owner as an actor.
     pub fn owner_actor(&self, id: ConversationId) -> Actor {
         let name = self.owner(id).unwrap();
         self.actor(id, &name)
@@ -532,7 +534,7 @@ impl Floor {
         self.apply(Command::LeaderStarted(started))
     }
 
-    /// Everything that is sealed is archived.
+    /// Builds the command that marks every sealed conversation as archived.
     pub fn archived_command(&self) -> ArchivedUpto {
         let (state, upto) = (self.state(), self.state().meta().applied);
         let after = state.meta().archive.upto;

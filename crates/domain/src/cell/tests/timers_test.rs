@@ -1,4 +1,5 @@
-//! The timer table.
+//! Tests for conversation timers: first reply, customer idle, hold, abandonment and agent
+//! preference.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -17,7 +18,7 @@ fn warned(floor: &Floor, warning: Warning) -> bool {
 }
 
 #[test]
-fn a_first_reply_is_asked_for_after_60_s_and_reclaimed_after_120_s() {
+fn missing_first_reply_warns_after_60_s_and_requeues_after_120_s() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -32,18 +33,18 @@ fn a_first_reply_is_asked_for_after_60_s_and_reclaimed_after_120_s() {
     assert_eq!(
         floor.conversation(id).aged_from,
         aged_from,
-        "back to its place"
+        "the conversation keeps its queue position"
     );
     floor.ready("ana");
     assert_eq!(
         floor.offered_to(id).as_deref(),
         Some("ana"),
-        "the same agent may win it again"
+        "the same agent can get the conversation again"
     );
 }
 
 #[test]
-fn a_reply_in_time_is_not_reclaimed() {
+fn timely_first_reply_prevents_requeue() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -54,7 +55,7 @@ fn a_reply_in_time_is_not_reclaimed() {
 }
 
 #[test]
-fn a_silent_customer_is_warned_of_after_3_minutes_and_held_after_10() {
+fn idle_customer_triggers_warning_after_3_minutes_and_hold_after_10() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -71,7 +72,7 @@ fn a_silent_customer_is_warned_of_after_3_minutes_and_held_after_10() {
 }
 
 #[test]
-fn a_customers_word_starts_the_silence_anew() {
+fn customer_message_resets_idle_timer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -98,7 +99,7 @@ fn a_conversation_on_hold_for_a_day_is_closed() {
 }
 
 #[test]
-fn a_waiting_customer_who_is_gone_abandons_after_the_channels_time() {
+fn disconnected_customer_abandons_after_channel_timeout() {
     for (account, our_fault, after_ms) in [
         ("web", false, 120_000),
         ("app", false, 600_000),
@@ -117,7 +118,7 @@ fn a_waiting_customer_who_is_gone_abandons_after_the_channels_time() {
 }
 
 #[test]
-fn a_customer_who_comes_back_in_time_has_not_abandoned() {
+fn customer_who_reconnects_in_time_does_not_abandon() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.gone(id, false);
@@ -133,7 +134,7 @@ fn a_customer_who_comes_back_in_time_has_not_abandoned() {
 }
 
 #[test]
-fn the_grace_for_our_fault_counts_from_its_last_report() {
+fn outage_grace_period_counts_from_last_report() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.gone(id, true);
@@ -155,7 +156,7 @@ fn waiting_alone_never_ends_a_conversation() {
 }
 
 #[test]
-fn a_preference_ends_and_others_are_asked() {
+fn agent_preference_expires_and_others_get_offers() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     floor.log_in("ana");
     let held = floor.active("zoe");
@@ -170,7 +171,7 @@ fn a_preference_ends_and_others_are_asked() {
 }
 
 #[test]
-fn a_tick_fires_at_most_256_deadlines_in_order_and_says_that_more_are_due() {
+fn tick_fires_at_most_256_deadlines_in_order_and_reports_more_due() {
     let mut floor = Floor::new();
     let ids: Vec<_> = (0..300).map(|n| floor.open(&format!("c{n}"))).collect();
     for id in &ids {
@@ -193,19 +194,19 @@ fn a_tick_fires_at_most_256_deadlines_in_order_and_says_that_more_are_due() {
     }
     floor.at += 120_000;
     let Ok(Done::Ticked(ticked)) = floor.ask(Command::tick()) else {
-        panic!("no tick")
+        panic!("expected a tick result")
     };
     assert_eq!((ticked.fired, ticked.more_due), (256, true));
     assert!(matches!(floor.phase(ids[255]), Phase::Closed(_)));
     assert!(matches!(floor.phase(ids[256]), Phase::Queued(_)));
     let Ok(Done::Ticked(ticked)) = floor.ask(Command::tick()) else {
-        panic!("no tick")
+        panic!("expected a tick result")
     };
     assert_eq!((ticked.fired, ticked.more_due), (44, false));
 }
 
 #[test]
-fn a_customer_is_silent_since_our_last_word() {
+fn customer_idle_time_counts_from_last_agent_message() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -219,7 +220,7 @@ fn a_customer_is_silent_since_our_last_word() {
 }
 
 #[test]
-fn after_a_resume_of_what_was_held_for_silence_the_silence_counts_anew() {
+fn resume_after_idle_hold_resets_idle_timer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -234,12 +235,12 @@ fn after_a_resume_of_what_was_held_for_silence_the_silence_counts_anew() {
     floor.customer_says(id, "back");
     assert!(
         matches!(floor.phase(id), Phase::Active(active) if active.awaiting_customer.is_none()),
-        "the customer wrote last"
+        "the customer sent the last message"
     );
 }
 
 #[test]
-fn a_waiting_customer_who_never_attached_has_abandoned_ten_minutes_after_the_last_act() {
+fn never_connected_customer_abandons_ten_minutes_after_last_action() {
     let mut floor = Floor::new();
     let silent = floor.open("zoe");
     let writes = floor.open("yan");
@@ -258,7 +259,7 @@ fn a_waiting_customer_who_never_attached_has_abandoned_ten_minutes_after_the_las
     assert_eq!(
         (totals.abandon_wait_ms, totals.abandoned_in),
         (600_000, 0),
-        "nothing told of an earlier leaving"
+        "the full wait counts because no disconnect was reported"
     );
     assert!(floor.conversation(writes).is_waiting());
     floor.wait_ms(300_000);
@@ -266,7 +267,7 @@ fn a_waiting_customer_who_never_attached_has_abandoned_ten_minutes_after_the_las
     floor.wait_ms(86_400_000);
     assert!(
         floor.conversation(attaches).is_waiting(),
-        "attached, it waits for ever"
+        "a connected customer waits indefinitely"
     );
     floor.gone(attaches, false);
     assert!(!floor.conversation(attaches).believed_here());
@@ -274,7 +275,7 @@ fn a_waiting_customer_who_never_attached_has_abandoned_ten_minutes_after_the_las
     assert!(matches!(floor.phase(attaches), Phase::Closed(_)));
 }
 
-/// A hold, by whatever cause, and the end of it.
+/// Puts the conversation on hold and resumes it, in the way that `cause` selects.
 fn hold_and_return(floor: &mut Floor, id: ConversationId, cause: HoldReason) {
     match cause {
         HoldReason::AgentLost => {
@@ -296,7 +297,7 @@ fn hold_and_return(floor: &mut Floor, id: ConversationId, cause: HoldReason) {
 }
 
 #[test]
-fn a_hold_before_the_first_reply_leaves_it_due() {
+fn first_reply_is_still_due_after_hold() {
     let causes = [
         HoldReason::ByAgent,
         HoldReason::AgentLost,
@@ -335,15 +336,15 @@ fn a_hold_before_the_first_reply_leaves_it_due() {
 }
 
 #[test]
-fn holding_and_resuming_again_and_again_does_not_put_the_first_reply_off() {
+fn repeated_holds_do_not_reset_first_reply_timer() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
     let warned = |floor: &Floor| match floor.phase(id) {
         Phase::Active(active) => active.first_reply_warned,
-        other => panic!("not active but {other:?}"),
+        other => panic!("expected an active conversation, but the phase is {other:?}"),
     };
-    // Four holds of an hour, each after 25 s: 100 s of the time to reply have passed.
+    // Four one-hour holds, each after 25 s of activity, use up 100 s of the first-reply timeout.
     for spent_s in [25, 50, 75, 100] {
         floor.wait_ms(25_000);
         floor.hold(id).unwrap();
@@ -359,7 +360,7 @@ fn holding_and_resuming_again_and_again_does_not_put_the_first_reply_off() {
 }
 
 #[test]
-fn a_leaders_start_gives_the_first_reply_its_whole_time_again_after_a_hold_too() {
+fn leader_change_restarts_first_reply_timer_despite_holds() {
     for held_after in [false, true] {
         let mut floor = Floor::new();
         floor.log_in("ana");
@@ -386,7 +387,7 @@ fn a_leaders_start_gives_the_first_reply_its_whole_time_again_after_a_hold_too()
 }
 
 #[test]
-fn a_conversation_that_comes_back_to_a_line_leaves_a_gone_customer_the_whole_time_again() {
+fn requeue_restarts_abandon_timeout() {
     for (attached, grace_ms) in [(true, 120_000), (false, 600_000)] {
         for transferred in [true, false] {
             let mut floor = Floor::new();
@@ -418,7 +419,7 @@ fn a_conversation_that_comes_back_to_a_line_leaves_a_gone_customer_the_whole_tim
 }
 
 #[test]
-fn an_offer_that_ends_without_an_answer_gives_a_gone_customer_no_more_time() {
+fn unanswered_offer_does_not_extend_abandon_timeout() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor.gone(id, false);

@@ -1,4 +1,4 @@
-//! Passing a conversation on: to a queue, to an agent, to an agent's own line.
+//! Tests for transfers to a queue, to an agent, and to an agent's personal queue.
 
 use super::support::*;
 use crate::cell::command::*;
@@ -11,7 +11,7 @@ fn to(name: &str, wait: bool) -> Target {
 }
 
 #[test]
-fn a_transfer_to_a_queue_keeps_the_full_age() {
+fn transfer_to_queue_keeps_full_age() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -27,16 +27,16 @@ fn a_transfer_to_a_queue_keeps_the_full_age() {
     assert_eq!(
         floor.line("billing"),
         [id, younger],
-        "older work is first in the new line"
+        "the older conversation is first in the new queue"
     );
     let found = floor.conversation(id);
     assert_eq!(found.aged_from, aged_from);
-    assert_eq!(found.entered_at.0, floor.at, "the second clock starts anew");
+    assert_eq!(found.entered_at.0, floor.at, "the wait in the new queue starts now");
     assert_eq!(floor.used("ana"), 0);
 }
 
 #[test]
-fn a_transfer_to_an_agent_offers_it_to_that_agent_alone_with_units_taken() {
+fn transfer_to_agent_offers_only_to_that_agent_and_reserves_capacity() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -47,11 +47,11 @@ fn a_transfer_to_an_agent_offers_it_to_that_agent_alone_with_units_taken() {
     assert_eq!(floor.offered_to(id).as_deref(), Some("cem"));
     assert_eq!((floor.used("ana"), floor.used("cem")), (0, 25));
     floor.accept(id);
-    assert_eq!(floor.texts(id), ["hello"], "the transcript comes along");
+    assert_eq!(floor.texts(id), ["hello"], "the transcript is preserved");
 }
 
 #[test]
-fn a_transfer_to_an_agent_who_is_full_not_ready_or_out_of_reach_is_refused_and_changes_nothing() {
+fn transfer_to_unavailable_agent_is_refused_and_changes_nothing() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 10);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -120,7 +120,7 @@ fn a_transfer_to_an_agent_without_the_skill_is_refused() {
 }
 
 #[test]
-fn who_asks_to_wait_waits_in_the_agents_own_line() {
+fn transfer_with_wait_uses_personal_queue() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -135,7 +135,7 @@ fn who_asks_to_wait_waits_in_the_agents_own_line() {
     floor.wait_ms(100_000);
     assert!(
         floor.offered_to(id).is_none(),
-        "ana is free, but it waits for ben"
+        "ana is available, but the conversation waits for ben"
     );
     floor.close_by(busy, supervisor()).unwrap();
     floor.finish(busy).unwrap();
@@ -143,7 +143,7 @@ fn who_asks_to_wait_waits_in_the_agents_own_line() {
 }
 
 #[test]
-fn an_own_line_is_let_go_when_its_agent_is_lost() {
+fn personal_queue_is_released_when_agent_is_lost() {
     let mut floor = Floor::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -170,7 +170,7 @@ fn a_transfer_into_a_paused_queue_is_refused_and_the_owner_stays() {
 }
 
 #[test]
-fn a_supervisor_moves_waiting_work_and_a_customer_does_not() {
+fn supervisor_can_transfer_waiting_work_but_customer_cannot() {
     let mut floor = Floor::new();
     let id = floor.open("zoe");
     floor
@@ -183,7 +183,7 @@ fn a_supervisor_moves_waiting_work_and_a_customer_does_not() {
 }
 
 #[test]
-fn a_declined_transfer_goes_to_the_line_with_its_age() {
+fn declined_transfer_is_requeued_with_age() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -199,7 +199,7 @@ fn a_declined_transfer_goes_to_the_line_with_its_age() {
 }
 
 #[test]
-fn moved_within_its_line_a_conversation_may_go_to_an_agent_who_declined_it() {
+fn transfer_to_same_queue_clears_exclusions() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");
@@ -211,7 +211,7 @@ fn moved_within_its_line_a_conversation_may_go_to_an_agent_who_declined_it() {
 }
 
 #[test]
-fn a_wait_for_an_agent_who_can_never_hold_the_work_is_refused() {
+fn waiting_for_agent_with_too_little_capacity_is_refused() {
     let changes: [fn(&mut AgentPlan); 2] = [
         |ben| ben.capacity = 10,
         |ben| ben.count_max = [(channel("web"), 0)].into(),
@@ -230,7 +230,7 @@ fn a_wait_for_an_agent_who_can_never_hold_the_work_is_refused() {
 }
 
 #[test]
-fn a_note_of_a_transfer_counts_against_the_conversations_size() {
+fn transfer_note_counts_toward_conversation_size() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.active("zoe");
@@ -251,7 +251,7 @@ fn a_note_of_a_transfer_counts_against_the_conversations_size() {
 }
 
 #[test]
-fn a_boost_that_one_queue_caps_is_whole_again_in_the_next() {
+fn capped_boost_is_restored_in_next_queue() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("billing")).unwrap().boost_ms_max = 1_000;
     });
@@ -266,7 +266,7 @@ fn a_boost_that_one_queue_caps_is_whole_again_in_the_next() {
 }
 
 #[test]
-fn the_boost_of_a_row_and_an_account_survives_a_transfer_and_a_later_plan() {
+fn rule_and_account_boosts_survive_transfer_and_config_change() {
     let boosting = |plan: &mut FloorPlan| {
         plan.intake = vec![IntakeRule {
             boost_ms: 40_000,
@@ -280,7 +280,8 @@ fn the_boost_of_a_row_and_an_account_survives_a_transfer_and_a_later_plan() {
     let mut floor = Floor::with(boosting);
     let id = floor.open("zoe");
     assert_eq!(floor.conversation(id).boost_ms, 30_000);
-    // The row and the account give nothing any more: what was asked for on entering stays.
+    // The new configuration has no rule or account boost, but the boost requested at intake
+    // remains.
     let mut later = plan();
     later.queues.get_mut(&queue("sales")).unwrap().boost_ms_max = 1_000;
     floor.adopt(2, later);
@@ -292,7 +293,7 @@ fn the_boost_of_a_row_and_an_account_survives_a_transfer_and_a_later_plan() {
 }
 
 #[test]
-fn a_hand_off_takes_urgency_and_boost_from_the_plan_in_force() {
+fn hand_off_takes_priority_and_boost_from_active_config() {
     let mut floor = Floor::new();
     let mut open = floor.open_command("zoe");
     open.bot_first = true;
@@ -315,7 +316,7 @@ fn a_hand_off_takes_urgency_and_boost_from_the_plan_in_force() {
 }
 
 #[test]
-fn who_asks_to_wait_waits_for_a_suspect_or_lost_agent_too() {
+fn transfer_with_wait_accepts_suspect_or_lost_agent() {
     for lease in [LeaseState::Suspect, LeaseState::Lost] {
         let mut floor = Floor::new();
         floor.log_in("ana");
@@ -336,7 +337,7 @@ fn who_asks_to_wait_waits_for_a_suspect_or_lost_agent_too() {
 }
 
 #[test]
-fn an_agents_own_line_is_bounded_like_the_queue_that_it_is_a_part_of() {
+fn personal_queue_counts_toward_queue_limit() {
     let mut floor = Floor::with(|plan| {
         plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 2;
     });
@@ -357,11 +358,11 @@ fn an_agents_own_line_is_bounded_like_the_queue_that_it_is_a_part_of() {
     assert_eq!(floor.owner(ids[2]).as_deref(), Some("ana"));
     floor
         .transfer(ids[0], supervisor(), to("ben", true))
-        .expect("who waits there already needs no further place");
+        .expect("a conversation that is already waiting should not count again");
 }
 
 #[test]
-fn the_wait_that_counts_is_that_in_the_last_queue() {
+fn reported_wait_is_that_of_last_queue() {
     let mut floor = Floor::new();
     floor.log_in("ana");
     let id = floor.open("zoe");

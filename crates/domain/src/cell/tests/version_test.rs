@@ -1,4 +1,5 @@
-//! A machine version is raised by an entry; nothing newer than it is proposed or applied.
+//! Tests for machine versions. A log entry raises the version, and commands that need a newer
+//! version are neither proposed nor applied.
 
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ fn a_version_is_raised_once_and_never_lowered() {
 }
 
 #[test]
-fn a_command_is_too_new_until_its_version_is_in_force() {
+fn command_is_too_new_until_its_version_is_active() {
     let mut floor = Floor::new();
     assert_eq!(
         floor.cell.check_version(&newer()),
@@ -47,7 +48,7 @@ fn a_command_is_too_new_until_its_version_is_in_force() {
 }
 
 #[test]
-fn a_raise_may_be_proposed_under_any_version_and_is_read_only_by_who_knows_the_new_one() {
+fn version_raise_is_always_proposable_but_readable_only_by_new_version() {
     let raise = Command::RaiseVersion(MachineVersion(7));
     assert_eq!(raise.since(), FIRST_VERSION);
     assert_eq!(raise.readable_since(), MachineVersion(7));
@@ -55,7 +56,7 @@ fn a_raise_may_be_proposed_under_any_version_and_is_read_only_by_who_knows_the_n
 }
 
 #[test]
-fn the_version_and_the_buckets_are_part_of_the_state() {
+fn version_and_buckets_survive_snapshot() {
     let mut floor = Floor::new();
     let first = floor.cell.clone();
     floor.apply(Command::RaiseVersion(MachineVersion(2)));

@@ -1,4 +1,5 @@
-//! Claims about steps of widening that hold for everybody who waits in a queue.
+//! Tests for queue-wide overflow, which applies overflow steps to every conversation waiting in a
+//! queue.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use crate::cell::crew::Crew;
 use crate::ids::{AccountId, PlanVersion};
 use crate::plan::{Early, Pool, Requirement, Residency, Widening};
 
-/// The reserve may help after five minutes; cem is of it.
+/// Returns a cell whose sales queue overflows to the reserve pool after five minutes. Cem is in
+/// that pool.
 fn floor() -> Floor {
     let pools = |pools: &[Pool]| vec![Requirement::Pools(pools.iter().copied().collect())];
     Floor::with(|plan| {
@@ -34,7 +36,7 @@ fn widen(floor: &mut Floor, plan: u64, steps: u8) {
 }
 
 #[test]
-fn a_queue_that_is_widened_lets_more_agents_serve_who_waits_and_who_comes() {
+fn queue_overflow_applies_to_waiting_and_new_conversations() {
     let mut floor = floor();
     floor.log_in("cem");
     let waits = floor.open("zoe");
@@ -47,7 +49,7 @@ fn a_queue_that_is_widened_lets_more_agents_serve_who_waits_and_who_comes() {
 }
 
 #[test]
-fn steps_for_those_who_may_be_served_at_some_sites_alone_hold_for_nobody_else() {
+fn overflow_for_one_residency_does_not_affect_others() {
     let mut floor = floor();
     let within = Residency::at([site("fra")].into());
     let mut content = (**floor.state().plan().unwrap()).clone();
@@ -71,7 +73,7 @@ fn steps_for_those_who_may_be_served_at_some_sites_alone_hold_for_nobody_else() 
 }
 
 #[test]
-fn once_it_is_widened_no_longer_only_those_who_come_then_wait_for_the_step_s_time() {
+fn ending_queue_overflow_affects_only_new_conversations() {
     let mut floor = floor();
     let waits = floor.open("zoe");
     widen(&mut floor, 1, 1);
@@ -85,7 +87,7 @@ fn once_it_is_widened_no_longer_only_those_who_come_then_wait_for_the_step_s_tim
 }
 
 #[test]
-fn steps_of_another_plan_change_nothing_and_a_new_plan_begins_without() {
+fn overflow_is_ignored_for_other_config_version_and_reset_by_new_config() {
     let mut floor = floor();
     widen(&mut floor, 2, 1);
     assert_eq!(floor.state().queue(&queue("sales")).unwrap().widened, 0);
@@ -93,7 +95,7 @@ fn steps_of_another_plan_change_nothing_and_a_new_plan_begins_without() {
     assert_eq!(
         floor.state().queue(&queue("sales")).unwrap().widened,
         1,
-        "there is no more"
+        "overflow is capped at the last step"
     );
     let content = (**floor.state().plan().unwrap()).clone();
     floor.adopt(2, content);
@@ -101,7 +103,7 @@ fn steps_of_another_plan_change_nothing_and_a_new_plan_begins_without() {
 }
 
 #[test]
-fn others_hear_with_how_many_steps_somebody_is_there() {
+fn cell_load_reports_first_staffed_overflow_step() {
     let mut floor = floor();
     let from = |floor: &Floor| {
         let (queue, channel) = (queue("sales"), channel("web"));
@@ -115,11 +117,11 @@ fn others_hear_with_how_many_steps_somebody_is_there() {
     floor.log_in("ana");
     assert_eq!(from(&floor), (Some(0), Some(0)));
     floor.not_ready("ana");
-    assert_eq!(from(&floor), (Some(0), Some(1)), "nobody waits for her");
+    assert_eq!(from(&floor), (Some(0), Some(1)), "a not-ready agent is staffed but does not serve");
 }
 
 #[test]
-fn a_queue_tells_who_could_serve_it_after_its_last_step_and_why_nobody_does() {
+fn queue_staffing_includes_agents_of_last_overflow_step() {
     let mut floor = floor();
     let crew = |floor: &Floor| floor.queue_view("sales").crew;
     assert_eq!(crew(&floor), Crew::default());
@@ -129,7 +131,7 @@ fn a_queue_tells_who_could_serve_it_after_its_last_step_and_why_nobody_does() {
     assert_eq!(
         crew(&floor).ready,
         3,
-        "the reserve helps after five minutes"
+        "the reserve agent counts although overflow takes five minutes"
     );
     floor.not_ready("ana");
     floor.not_ready("ben");

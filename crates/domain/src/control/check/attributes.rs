@@ -1,15 +1,16 @@
-//! Sites and agents: names that must exist, levels, capacities.
-//! Promise: an agent who passes can hold at least one conversation.
-//! Not here: whether a queue finds agents (`queues`).
+//! Validates sites and agent profiles: references, levels and capacities.
+//!
+//! A valid agent has capacity for at least one conversation. `queues` checks that each queue has
+//! eligible agents.
 
 use super::{Faults, LABEL_BYTES_MAX, PlanPath, PlanProblem, UNITS_MAX};
 use crate::ids::{HoursId, LanguageId, SiteId, SkillId};
 use crate::plan::{AgentPlan, FloorPlan, LEVEL_MAX, Level, TIER_MAX};
 
-/// Longest time zone name in bytes; the longest of the database has 32.
+/// Maximum length of a time zone name, in bytes. The longest name in the tz database has 32.
 const TIME_ZONE_BYTES_MAX: usize = 64;
 
-/// Tags of one agent.
+/// Maximum number of tags per agent.
 const TAGS_MAX: u64 = 32;
 
 pub(super) fn check(plan: &FloorPlan, faults: &mut Faults) {
@@ -125,8 +126,8 @@ fn require_level(path: &PlanPath, level: Level, faults: &mut Faults) {
     }
 }
 
-/// Whether a text looks like `Europe/Berlin` or `UTC`; whether it exists is asked of the tz
-/// database by whoever may read it.
+/// Returns true if `zone` has the form of `Europe/Berlin` or `UTC`. Code with access to the tz
+/// database checks that the zone exists.
 fn has_time_zone_form(zone: &str) -> bool {
     let part = |part: &str| {
         part.starts_with(|first: char| first.is_ascii_alphabetic())

@@ -1,6 +1,7 @@
-//! Accounts, attributes of customers and the intake table: every conversation must find a queue that exists.
-//! Promise: a plan that passes has a queue for each conversation, and no rule in vain: none asks for what nobody can be.
-//! Not here: finding the queue of one conversation (`cell`).
+//! Validates channel accounts, customer attributes and intake rules.
+//!
+//! In a valid configuration, every conversation is routed to an existing queue and every rule can
+//! match. The `acd` crate selects the queue for an individual conversation.
 
 use super::reach::{Reach, hides};
 use super::{BOOST_MS_MAX, Faults, LABEL_BYTES_MAX, PlanPath, PlanProblem};
@@ -11,9 +12,11 @@ use crate::plan::{
     OWN_ATTRIBUTES, numbers,
 };
 
-/// Values that an attribute lists; of more any text is taken.
+/// Maximum number of values that an attribute can list. Declare the attribute as free text if it
+/// needs more.
 const VALUES_MAX: u64 = 256;
-/// How far a rule may look back, in milliseconds: ten years, as long as archives usually keep at most.
+/// Maximum look-back window of a rule, in milliseconds: ten years, the longest common archive
+/// retention.
 const RECENT_MS_MAX: u64 = 3_650 * 86_400_000;
 
 pub(super) fn check(plan: &FloorPlan, reach: &Reach<'_>, faults: &mut Faults) {
@@ -25,14 +28,15 @@ pub(super) fn check(plan: &FloorPlan, reach: &Reach<'_>, faults: &mut Faults) {
     check_rules(plan, faults);
 }
 
-/// What clients may say of customers must be sayable, and the cluster's own words stay its own.
+/// Checks that an attribute does not redefine a built-in one and that its listed values are valid
+/// and unique.
 fn check_attribute(
     path: &PlanPath,
     (id, attribute): (&AttributeId, &AttributePlan),
     faults: &mut Faults,
 ) {
     if OWN_ATTRIBUTES.contains(&id.as_str()) {
-        let said = "the cluster knows it itself, and rows may ask for it without this".to_owned();
+        let said = "this attribute is built in; intake rules can use it without a declaration".to_owned();
         faults.add(path.clone(), PlanProblem::Unreadable { said });
     }
     let AttributePlan::Listed(values) = attribute else {
@@ -43,7 +47,7 @@ fn check_attribute(
     for (at, value) in values.iter().enumerate() {
         faults.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
         if values[..at].contains(value) {
-            let said = format!("\"{value}\" stands there twice");
+            let said = format!("\"{value}\" is listed twice");
             faults.add(path.clone(), PlanProblem::Unreadable { said });
         }
     }
@@ -52,7 +56,7 @@ fn check_attribute(
 fn check_accounts(plan: &FloorPlan, reach: &Reach<'_>, faults: &mut Faults) {
     let queues = || plan.queues.keys().map(QueueId::as_str);
     for (id, account) in &plan.accounts {
-        let path = PlanPath::keys(["account", id.as_str()]);
+        let path = PlanPath::keys(["channel_account", id.as_str()]);
         let channel = ("channel", account.channel.as_str());
         faults.require_known(
             path.key("channel"),
@@ -109,7 +113,7 @@ fn check_rules(plan: &FloorPlan, faults: &mut Faults) {
     }
 }
 
-/// What a rule asks of the customer must be possible.
+/// Checks that a rule's conditions on the customer can be satisfied.
 fn check_known(plan: &FloorPlan, path: &PlanPath, rule: &IntakeRule, faults: &mut Faults) {
     let Some(words) = &rule.words else {
         return;
@@ -130,7 +134,7 @@ fn check_known(plan: &FloorPlan, path: &PlanPath, rule: &IntakeRule, faults: &mu
     }
 }
 
-/// An attribute that a rule asks for must be declared, and able to have each of these values.
+/// Checks that an attribute in a rule is declared and can have each of the given values.
 fn check_asked(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -157,7 +161,7 @@ fn check_asked(
             }
             Some((_, AttributePlan::Any(AttributeType::Number))) if numbers(value).is_none() => {
                 let said =
-                    format!("\"{value}\" is no number, and no span such as \"10..\" or \"1..9\"");
+                    format!("\"{value}\" is not a number or a range such as \"10..\" or \"1..9\"");
                 faults.add(path.clone(), PlanProblem::Unreadable { said });
             }
             Some((_, AttributePlan::Any(AttributeType::Flag))) => {
@@ -171,7 +175,8 @@ fn check_asked(
     }
 }
 
-/// Every name in a condition must be one that the plan defines, with a value that it can have: else it would be false in silence.
+/// Checks that a condition uses only defined names and possible values. Otherwise it would silently
+/// evaluate to false.
 fn check_condition(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -216,7 +221,7 @@ fn check_condition(
     }
 }
 
-/// An attribute in a condition must be declared, and asked for as what it is.
+/// Checks that an attribute in a condition is declared and is used according to its type.
 fn check_declared(
     plan: &FloorPlan,
     path: PlanPath,
@@ -231,17 +236,17 @@ fn check_declared(
     let is_number = *declared == AttributePlan::Any(AttributeType::Number);
     let said = match asked {
         ContactAttribute::Customer(_) if is_number => {
-            format!("\"{name}\" is a number: write number.{name} >= 1")
+            format!("\"{name}\" is a number: use number.{name} >= 1")
         }
         ContactAttribute::Number(_) if !is_number => {
-            format!("\"{name}\" is no number: write customer.{name} has \"a value\"")
+            format!("\"{name}\" is not a number: use customer.{name} has \"a value\"")
         }
         _ => return,
     };
     faults.add(path, PlanProblem::Unreadable { said });
 }
 
-/// A rule's boost must have an effect in its queue. A queue that there is not has its own fault.
+/// Checks that a rule's boost has an effect in its queue. An unknown queue is reported separately.
 fn check_rule_boost(plan: &FloorPlan, path: &PlanPath, rule: &IntakeRule, faults: &mut Faults) {
     faults.require_ms(path.clone(), rule.boost_ms, (0, BOOST_MS_MAX));
     let refused = plan
@@ -254,7 +259,8 @@ fn check_rule_boost(plan: &FloorPlan, path: &PlanPath, rule: &IntakeRule, faults
     }
 }
 
-/// An account's boost must have an effect in one of the queues that its conversations reach.
+/// Checks that a channel account's boost has an effect in at least one queue that the account
+/// routes to.
 fn check_account_boost(
     (plan, reach): (&FloorPlan, &Reach<'_>),
     path: &PlanPath,

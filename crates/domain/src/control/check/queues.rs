@@ -1,6 +1,7 @@
-//! Queues: requirements that somebody meets, channels that somebody can hold, work classes.
-//! Promise: a queue that passes has at least one agent for every channel that reaches it.
-//! Not here: who is logged in, which is the cell's concern.
+//! Validates queues: their settings, their eligible agents and the number of work classes.
+//!
+//! A valid queue has at least one eligible agent for every channel that routes to it. Only profiles
+//! are considered; the `acd` crate tracks which agents are signed in.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ pub(super) fn check(plan: &FloorPlan, reach: &Reach<'_>, faults: &mut Faults) {
             faults.add(path.key("weights"), PlanProblem::WeightsInVain);
         }
         for (site, ms) in &queue.elsewhere_at_ms {
-            let path = path.key("elsewhere_at").key(site.as_str());
+            let path = path.key("local_wait_by_site").key(site.as_str());
             faults.require_ms(path.clone(), *ms, (0, TIMER_MS_MAX));
             let known = plan.sites.keys().map(SiteId::as_str);
             faults.require_known(path, ("site", site.as_str()), known);
@@ -50,12 +51,12 @@ fn check_numbers(path: &PlanPath, queue: &QueuePlan, faults: &mut Faults) {
         (1, UNITS_MAX.into()),
     );
     faults.require_range(
-        path.key("offer_to"),
+        path.key("simultaneous_offers"),
         queue.offer_to.into(),
         (1, OFFER_TO_MAX.into()),
     );
     faults.require_ms(path.key("boost_max"), queue.boost_ms_max, (0, BOOST_MS_MAX));
-    faults.require_ms(path.key("elsewhere"), queue.elsewhere_ms, (0, TIMER_MS_MAX));
+    faults.require_ms(path.key("local_wait"), queue.elsewhere_ms, (0, TIMER_MS_MAX));
     let level = path.key("service_level");
     faults.require_range(
         level.key("target"),
@@ -75,7 +76,7 @@ fn check_texts(path: &PlanPath, queue: &QueuePlan, faults: &mut Faults) {
         ("greeting", &texts.greeting),
         ("full", &texts.full),
         ("paused", &texts.paused),
-        ("nobody_staffed", &texts.nobody_staffed),
+        ("no_agents", &texts.nobody_staffed),
         ("closed", &texts.closed),
     ] {
         faults.require_text(path.key(key), text, (0, TEXT_BYTES_MAX));
@@ -116,7 +117,7 @@ fn check_served(
     }
 }
 
-/// Channels on which a conversation can come to this queue.
+/// Returns the channels whose conversations can be routed to `queue`.
 fn channels_reaching<'a>(
     (plan, reach): (&'a FloorPlan, &Reach<'_>),
     queue: &QueueId,

@@ -1,22 +1,27 @@
-//! To which queues the conversations of an account come, where neither a client nor the company's own service names one.
-//! Promise: goes by the order of the intake table: no row sends anybody to its queue whom the rows before it have taken.
-//! Not here: the queue of one conversation (`cell`), whether somebody serves there (`queues`, `residency`).
+//! Computes the queues that a channel account's conversations can reach when neither the client nor
+//! a routing hook selects one.
+//!
+//! The analysis follows the order of the intake rules, so a rule that earlier rules shadow does not
+//! make its queue reachable. The `acd` crate routes individual conversations. `queues` and
+//! `residency` check that the reachable queues have agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{ChannelId, QueueId, SiteId};
 use crate::plan::{AccountPlan, FloorPlan, IntakeRule, WordRule};
 
-/// The attribute that says where an account's customers are at home.
+/// The built-in attribute that holds the home region of a channel account's customers.
 const REGION: &str = "region";
 
-/// The ways of a plan, by the channel and the site of accounts: that is all that rows know of these.
+/// The reachable queues for each combination of channel and site, the only properties of a channel
+/// account that intake rules can test.
 pub(super) struct Reach<'p>(BTreeMap<(&'p ChannelId, &'p SiteId), Ways<'p>>);
 
 struct Ways<'p> {
-    /// Of rows that are the first to fit somebody.
+    /// The queues of the rules that are the first match for some conversation.
     queues: BTreeSet<&'p QueueId>,
-    /// One row at least fits everybody: nobody is left to the account's own queue.
+    /// Whether some rule matches every conversation, so that the account's fallback queue is never
+    /// used.
     take_all: bool,
 }
 
@@ -30,7 +35,7 @@ impl<'p> Reach<'p> {
         Self(ways)
     }
 
-    /// The queues to which conversations of an account come.
+    /// Returns the queues that the account's conversations can reach.
     pub(super) fn queues<'a>(&'a self, account: &'a AccountPlan) -> BTreeSet<&'a QueueId> {
         let ways = self.0.get(&(&account.channel, &account.site));
         let by_rows = ways.into_iter().flat_map(|ways| &ways.queues).copied();
@@ -65,7 +70,8 @@ impl<'p> Ways<'p> {
     }
 }
 
-/// What a rule still asks of conversations whose channel and region are known; `None` where it fits none of them.
+/// Returns the criteria of `rule` that remain once the channel and region are known, or `None` if
+/// the rule cannot match them.
 fn left_to_ask(rule: &IntakeRule, (channel, region): (&ChannelId, &SiteId)) -> Option<IntakeRule> {
     let of_another = rule.channel.as_ref().is_some_and(|asked| asked != channel);
     let mut words = rule.words.as_deref().cloned().unwrap_or_default();
@@ -75,7 +81,7 @@ fn left_to_ask(rule: &IntakeRule, (channel, region): (&ChannelId, &SiteId)) -> O
     if of_another || from_elsewhere {
         return None;
     }
-    // How sure an intent must be asks nothing by itself.
+    // A confidence threshold without intents does not restrict the rule.
     let nothing = WordRule {
         sure_permille: words.sure_permille,
         ..WordRule::default()
@@ -87,7 +93,7 @@ fn left_to_ask(rule: &IntakeRule, (channel, region): (&ChannelId, &SiteId)) -> O
     })
 }
 
-/// Whether `earlier` fits everything that `rule` fits.
+/// Returns true if `earlier` matches everything that `rule` matches.
 pub(super) fn hides(earlier: &IntakeRule, rule: &IntakeRule) -> bool {
     let language = earlier.language.is_none() || earlier.language == rule.language;
     let topic = earlier.topic.is_none() || earlier.topic == rule.topic;
@@ -100,7 +106,8 @@ pub(super) fn hides(earlier: &IntakeRule, rule: &IntakeRule) -> bool {
     language && topic && channel && words
 }
 
-/// Whether whoever has what `rule` asks for has what `earlier` asks for too, as far as it can be read from them.
+/// Returns true if the criteria of `rule` imply those of `earlier`, as far as a syntactic
+/// comparison can show.
 fn asks_no_more(earlier: &WordRule, rule: &WordRule) -> bool {
     let mut attributes = earlier.attributes.iter();
     let is_known = attributes.all(|(name, values)| {

@@ -1,6 +1,7 @@
-//! What queues require of agents: names that exist, levels, conditions, and steps that only let more agents in.
-//! Promise: with each step of a queue that passes, everybody who could serve before still can.
-//! Not here: whether somebody has what is required (`queues`).
+//! Validates a queue's agent requirements: references, levels, conditions and overflow steps.
+//!
+//! In a valid queue, an overflow step never excludes an agent who was eligible before it. `queues`
+//! checks that some agent meets the requirements.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +14,14 @@ use crate::plan::{
     Widening, are_implied,
 };
 
-/// Steps of one queue. Each is a work class for every channel.
+/// Maximum number of overflow steps per queue. Each step adds one work class per channel.
 const STEPS_MAX: u64 = 8;
-/// When the last step might begin, where a plan lacks it: ten minutes.
+/// Minimum delay to suggest for a missing catch-all overflow step: ten minutes.
 const LAST_MS: u64 = 600_000;
 
 pub(super) fn check(plan: &FloorPlan, path: &PlanPath, queue: &QueuePlan, faults: &mut Faults) {
     check_all(plan, path, (&queue.requires, &[]), faults);
-    let steps = path.key("widen");
+    let steps = path.key("overflow");
     faults.require_range(steps.clone(), queue.widen.len() as u64, (0, STEPS_MAX));
     let mut before = (0, &queue.requires);
     for (at, step) in queue.widen.iter().enumerate() {
@@ -31,8 +32,9 @@ pub(super) fn check(plan: &FloorPlan, path: &PlanPath, queue: &QueuePlan, faults
     }
 }
 
-/// Whoever waits for long enough must be served by somebody: in the end everybody of the floor who speaks the language may.
-/// An agent who cannot read what a customer writes serves nobody, so a language may be asked for to the last.
+/// Checks that the last overflow step admits every frontline agent who speaks the language, so that
+/// no conversation waits indefinitely. Language requirements may remain, because an agent cannot
+/// help a customer without understanding them.
 pub(super) fn check_last(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -57,10 +59,10 @@ pub(super) fn check_last(
         lacks: shortfalls(agent, &lacks),
         after_min: after_ms / 60_000,
     };
-    faults.add(path.key("widen"), problem);
+    faults.add(path.key("overflow"), problem);
 }
 
-/// A step begins later than the one before it, and lets somebody in whom that one kept out.
+/// Checks that an overflow step starts later than the previous step and makes more agents eligible.
 fn check_step(
     path: &PlanPath,
     (before_ms, before): (u64, &Vec<Requirement>),
@@ -81,9 +83,9 @@ fn check_step(
     }
     if let Some(crowd) = step.early.crowd {
         let most = UNITS_MAX.into();
-        faults.require_range(path.key("waiting"), crowd.waiting.into(), (1, most));
+        faults.require_range(path.key("queue_depth"), crowd.waiting.into(), (1, most));
         let below = u64::from(crowd.waiting.saturating_sub(1));
-        faults.require_range(path.key("until"), crowd.until.into(), (0, below));
+        faults.require_range(path.key("queue_depth_until"), crowd.until.into(), (0, below));
     }
     if !are_implied(&step.requires, before) {
         faults.add(path.clone(), PlanProblem::StepNarrows);
@@ -92,7 +94,8 @@ fn check_step(
     }
 }
 
-/// Judges what is required; what was `before` has been judged where it stands.
+/// Validates requirements, skipping those in `before`, which were validated where they first
+/// appear.
 fn check_all(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -137,7 +140,7 @@ fn check_one(plan: &FloorPlan, path: &PlanPath, requirement: &Requirement, fault
     }
 }
 
-/// Costs of agents: conditions that name what there is, and times.
+/// Validates the conditions and durations of a queue's agent costs.
 pub(super) fn check_costs(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -154,7 +157,7 @@ pub(super) fn check_costs(
     }
 }
 
-/// Every name in a condition must be one that the plan defines: else it would be false in silence.
+/// Checks that a condition uses only defined names. Otherwise it would silently evaluate to false.
 fn check_condition(
     plan: &FloorPlan,
     path: &PlanPath,
@@ -197,7 +200,8 @@ fn check_condition(
     }
 }
 
-/// The agent who lacks the least, in words: what a person would change first.
+/// Describes the agent who comes closest to meeting the queue's requirements, as a hint for the
+/// smallest fix.
 pub(super) fn nearest_agent(plan: &FloorPlan, queue: &QueuePlan) -> String {
     let lacks = |agent: &AgentPlan| -> Vec<&Requirement> {
         let requires = queue.requires_at_last().iter();
@@ -215,12 +219,12 @@ pub(super) fn nearest_agent(plan: &FloorPlan, queue: &QueuePlan) -> String {
         .map(|(id, agent)| (id, agent, lacks(agent)));
     let nearest = candidates.min_by_key(|(_, agent, lacks)| (lacks.len(), gap(agent, lacks)));
     nearest.map_or_else(
-        || "the plan has no agents".to_owned(),
-        |(id, agent, lacks)| format!("the nearest, {id}, {}", shortfalls(agent, &lacks)),
+        || "the routing configuration has no agents".to_owned(),
+        |(id, agent, lacks)| format!("the closest match, {id}, {}", shortfalls(agent, &lacks)),
     )
 }
 
-/// How many levels an agent lacks; 1 for what has no levels.
+/// Returns how many levels the agent is below a requirement, or 1 for a requirement without levels.
 fn levels_short(agent: &AgentPlan, requirement: &Requirement) -> u8 {
     let (have, need) = match requirement {
         Requirement::Skill(skill, need) => (agent.skills.get(skill), need.0),
@@ -230,11 +234,11 @@ fn levels_short(agent: &AgentPlan, requirement: &Requirement) -> u8 {
     need.saturating_sub(have.map_or(0, |have| have.0))
 }
 
-/// What an agent has in place of what is required.
+/// Describes how an agent fails the given requirements.
 fn shortfalls(agent: &AgentPlan, lacks: &[&Requirement]) -> String {
     let level = |kind: &str, name: &str, have: Option<&Level>, need: Level| match have {
         None => format!("lacks {kind} {name}"),
-        Some(have) => format!("has {kind} {name} at {}, {} is required", have.0, need.0),
+        Some(have) => format!("has {kind} {name} at level {}, but {} is required", have.0, need.0),
     };
     let parts = lacks.iter().map(|one| match one {
         Requirement::Skill(skill, need) => {
@@ -245,7 +249,7 @@ fn shortfalls(agent: &AgentPlan, lacks: &[&Requirement]) -> String {
             level("language", language.as_str(), have, *need)
         }
         Requirement::Sites(_) => format!("is at site {}", agent.site),
-        Requirement::Tier(_) => format!("is of tier {}", agent.tier),
+        Requirement::Tier(_) => format!("is in tier {}", agent.tier),
         Requirement::Pools(_) => format!("belongs to pool {}", agent.pool.word()),
         Requirement::Condition(condition) => format!("does not meet {}", condition.source()),
     });

@@ -1,6 +1,8 @@
-//! Residency of accounts: sites that exist, as many as a cell has votes, with somebody who can serve.
-//! Promise: what passes can be kept and served within its bound.
-//! Not here: whether the cluster keeps it there now (`control::residency`).
+//! Validates the data residency of channel accounts: the sites must exist, be enough for a cell's
+//! voters, and have eligible agents.
+//!
+//! A valid account can be stored and served within its allowed sites. The topology's own
+//! `residency` module checks where the cluster currently stores the data.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +18,9 @@ pub(super) fn check(plan: &FloorPlan, reach: &Reach<'_>, faults: &mut Faults) {
         if account.residency.is_anywhere() {
             continue;
         }
-        let path = PlanPath::keys(["account", id.as_str(), "residency"]);
+        let path = PlanPath::keys(["channel_account", id.as_str(), "residency"]);
         check_account((plan, reach), &path, account, faults);
-        // One cell keeps what customers of all accounts of a site write.
+        // All channel accounts of a site share one cell.
         let common = common.entry(&account.site).or_default();
         let before = common.clone();
         *common = before.and(&account.residency);
@@ -59,7 +61,7 @@ fn check_account(
             .agents
             .values()
             .filter(|agent| rules.is_served_by(agent));
-        // A queue that nobody can serve has its own fault.
+        // A queue without any eligible agent is reported separately.
         let has_any = able.clone().next().is_some();
         if has_any && !able.any(|agent| residency.allows(&agent.site)) {
             let problem = PlanProblem::NobodyWithin {

@@ -1,16 +1,16 @@
-//! Timers and limits: ranges and orders.
-//! Promise: a timer that could never fire sensibly is named.
-//! Not here: what a timer does (`cell`).
+//! Validates the ranges of timers and limits, and the order of timers that depend on each other.
+//!
+//! The `acd` crate defines what each timer does.
 
 use super::{Faults, PlanPath, PlanProblem, TIMER_MS_MAX, UNITS_MAX};
 use crate::plan::{FloorPlan, Sticky, Timers};
 
-/// Least and most of the time after which a queue's agent is lost (the domain's timer table).
+/// Minimum and maximum of a queue's `agent_lost` timer, in milliseconds.
 const AGENT_LOST_MS: (u64, u64) = (15_000, 120_000);
 
-/// Most of the time in which an agent who has just logged in is offered one conversation.
+/// Maximum interval between offers during login ramp-up, in milliseconds.
 const RAMP_MS_MAX: u64 = 10 * 60 * 1_000;
-/// Most of the time for which an agent is remembered as the one who knows a customer: a year.
+/// Maximum look-back window for last-agent (sticky) routing: one year.
 const STICKY_WITHIN_MS_MAX: u64 = 366 * 24 * 3_600 * 1_000;
 
 pub(super) fn check_policy(plan: &FloorPlan, faults: &mut Faults) {
@@ -21,26 +21,26 @@ pub(super) fn check_policy(plan: &FloorPlan, faults: &mut Faults) {
         faults,
     };
     timer.range("heartbeat", policy.heartbeat_ms, (1, TIMER_MS_MAX));
-    timer.range("suspect", policy.suspect_ms, (1, TIMER_MS_MAX));
-    timer.range("lost", policy.lost_ms, (1, TIMER_MS_MAX));
+    timer.range("agent_suspect_timeout", policy.suspect_ms, (1, TIMER_MS_MAX));
+    timer.range("agent_lost_timeout", policy.lost_ms, (1, TIMER_MS_MAX));
     timer.range(
-        "lost_site_down",
+        "agent_lost_site_down_timeout",
         policy.lost_site_down_ms,
         (1, TIMER_MS_MAX),
     );
     timer.after(
-        "suspect",
+        "agent_suspect_timeout",
         policy.suspect_ms,
         ("heartbeat", policy.heartbeat_ms),
     );
-    timer.after("lost", policy.lost_ms, ("suspect", policy.suspect_ms));
+    timer.after("agent_lost_timeout", policy.lost_ms, ("agent_suspect_timeout", policy.suspect_ms));
     timer.after(
-        "lost_site_down",
+        "agent_lost_site_down_timeout",
         policy.lost_site_down_ms,
         ("heartbeat", policy.heartbeat_ms),
     );
     timer.range("failback", policy.failback_ms, (0, TIMER_MS_MAX));
-    timer.range("ramp", policy.ramp_ms, (0, RAMP_MS_MAX));
+    timer.range("login_ramp_up", policy.ramp_ms, (0, RAMP_MS_MAX));
     if policy.customer_commands_max > 0 {
         timer.range(
             "customer_window",
@@ -68,9 +68,9 @@ pub(super) fn check_channels(plan: &FloorPlan, faults: &mut Faults) {
             path: &path,
             faults,
         };
-        timer.range("gone", channel.gone_ms, (1, TIMER_MS_MAX));
+        timer.range("abandon_timeout", channel.gone_ms, (1, TIMER_MS_MAX));
         timer.range(
-            "gone_our_fault",
+            "abandon_timeout_outage",
             channel.gone_our_fault_ms,
             (1, TIMER_MS_MAX),
         );
@@ -85,21 +85,21 @@ pub(super) fn check_sticky(path: &PlanPath, sticky: &Sticky, faults: &mut Faults
 }
 
 pub(super) fn check_queue(path: &PlanPath, timers: &Timers, faults: &mut Faults) {
-    faults.require_range(path.key("misses_max"), timers.misses_max.into(), (1, 1_000));
+    faults.require_range(path.key("max_missed_offers"), timers.misses_max.into(), (1, 1_000));
     let mut timer = Checker { path, faults };
     for (key, value) in [
         ("offer", timers.offer_ms),
-        ("back_off", timers.back_off_ms),
-        ("back_off_max", timers.back_off_ms_max),
+        ("missed_offer_backoff", timers.back_off_ms),
+        ("missed_offer_backoff_max", timers.back_off_ms_max),
         ("first_reply_warn", timers.first_reply_warn_ms),
         ("first_reply_reclaim", timers.first_reply_reclaim_ms),
-        ("silent_warn", timers.silent_warn_ms),
-        ("silent_hold", timers.silent_hold_ms),
+        ("customer_idle_warning", timers.silent_warn_ms),
+        ("customer_idle_hold", timers.silent_hold_ms),
         ("hold_close", timers.hold_close_ms),
     ] {
         timer.range(key, value, (1, TIMER_MS_MAX));
     }
-    timer.range("prefer", timers.prefer_ms, (0, TIMER_MS_MAX));
+    timer.range("preferred_agent_wait", timers.prefer_ms, (0, TIMER_MS_MAX));
     timer.range("wrap_up", timers.wrap_up_ms, (0, TIMER_MS_MAX));
     timer.range("agent_lost", timers.agent_lost_ms, AGENT_LOST_MS);
     timer.after(
@@ -108,20 +108,20 @@ pub(super) fn check_queue(path: &PlanPath, timers: &Timers, faults: &mut Faults)
         ("first_reply_warn", timers.first_reply_warn_ms),
     );
     timer.after(
-        "silent_hold",
+        "customer_idle_hold",
         timers.silent_hold_ms,
-        ("silent_warn", timers.silent_warn_ms),
+        ("customer_idle_warning", timers.silent_warn_ms),
     );
     if timers.back_off_ms_max < timers.back_off_ms {
         timer.after(
-            "back_off_max",
+            "missed_offer_backoff_max",
             timers.back_off_ms_max,
-            ("back_off", timers.back_off_ms),
+            ("missed_offer_backoff", timers.back_off_ms),
         );
     }
 }
 
-/// Checks the timers of one table.
+/// Validates the timers of one TOML table.
 struct Checker<'a> {
     path: &'a PlanPath,
     faults: &'a mut Faults,

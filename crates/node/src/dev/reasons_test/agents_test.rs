@@ -1,5 +1,5 @@
-//! What agents may not: offers that are not theirs or over, epochs and sessions that have passed, work that they
-//! cannot take.
+//! Agent refusals: offers that belong to another agent or have ended, stale epochs and sessions,
+//! and ineligible assignments.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use super::{Heard, formed};
 use crate::dev::stubs_test::Stubs;
 use crate::dev::talk_test::{WAIT, client_of};
 
-/// After this an agent who says nothing is suspect, and not yet lost.
+/// After this time without a heartbeat, an agent is suspect but not yet lost.
 const SILENT: Duration = Duration::from_secs(30);
-/// After this an offer has lapsed.
+/// After this time, an offer has expired.
 const LAPSED: Duration = Duration::from_secs(21);
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -39,7 +39,7 @@ pub(super) async fn play() -> Heard {
     heard
 }
 
-/// A desk with its session.
+/// A signed-in agent and their session.
 struct Seat {
     desk: AgentDesk,
     agent: &'static str,
@@ -72,8 +72,8 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> Seat {
 async fn event(desk: &mut AgentDesk) -> DeskEvent {
     let event = timeout(WAIT, desk.next()).await;
     event
-        .expect("the desk hears something")
-        .expect("it goes on")
+        .expect("an event arrives in time")
+        .expect("the session stays open")
 }
 
 async fn offer(seat: &mut Seat) -> Offer {
@@ -118,11 +118,12 @@ async fn assign(node: &mut Stubs, id: &str, agent: &str) -> Answer<AssignConvers
     node.floor.assign_conversation(request).await
 }
 
-/// Named agents who cannot take a conversation, each for a cause of its own; who has not said a word is one.
+/// Assigns a conversation to agents who are each ineligible for a different reason, including
+/// missed heartbeats.
 async fn nobody_who_can(client: &Client, node: &mut Stubs, heard: &mut Heard) -> (String, Seat) {
     heard.call(R::AgentNotFound, log_in(node, "nobody").await);
     log_in(node, "eve").await.unwrap();
-    // tidy: allow(sleep) played on the paused clock of the scene that calls this
+    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(SILENT).await;
     let id = node.opened("one").await;
     heard.call(R::AgentNotFound, assign(node, &id, "nobody").await);
@@ -150,7 +151,8 @@ async fn accepted(node: &mut Stubs, request: AcceptOfferRequest) -> Answer<Accep
     node.agents.accept_offer(request).await
 }
 
-/// Answers to an offer that is somebody else's, from the past, made up or over; the epoch after it was taken.
+/// Accepts offers that belong to another agent, are stale, do not exist or have ended. Returns the
+/// owner epoch after the valid acceptance.
 async fn an_offer(
     node: &mut Stubs,
     heard: &mut Heard,
@@ -177,7 +179,7 @@ async fn an_offer(
     let taken = accepted(node, first.clone()).await.unwrap().into_inner();
     assert_eq!(taken.conversation_id, id);
     let again = accepted(node, first).await.unwrap().into_inner();
-    assert_eq!(again, taken, "a copy has the first answer");
+    assert_eq!(again, taken, "a retry returns the original response");
     let twice = accept(node, ana, &offer);
     let said = heard.call(R::OfferEnded, accepted(node, twice).await);
     assert_eq!((&*said["outcome"], &*said["by"]), ("accepted", "ana"));
@@ -217,7 +219,7 @@ async fn an_owner(
 async fn a_late_answer(node: &mut Stubs, heard: &mut Heard, ana: &mut Seat) {
     let id = node.opened("late").await;
     let offer = offer(ana).await;
-    // tidy: allow(sleep) played on the paused clock of the scene that calls this
+    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(LAPSED).await;
     let late = accept(node, ana, &offer);
     let said = heard.call(R::OfferEnded, accepted(node, late).await);
@@ -231,7 +233,7 @@ async fn a_late_answer(node: &mut Stubs, heard: &mut Heard, ana: &mut Seat) {
     node.customers.close(close).await.unwrap();
 }
 
-/// Ben holds one conversation and can hold no other; after it he has to wait.
+/// Fills Ben's capacity with one conversation, then tries to finish its wrap-up too early.
 async fn a_full_desk(node: &mut Stubs, heard: &mut Heard, ben: &mut Seat) {
     node.opened_in("strict", "strict").await;
     let offer = offer(ben).await;

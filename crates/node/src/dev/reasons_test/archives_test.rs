@@ -1,4 +1,5 @@
-//! What archives that fail cost: what has left cannot be read, and then nothing new is begun.
+//! Refusals caused by archive failures: archived conversations become unreadable, and eventually
+//! new conversations are refused.
 
 use futures::StreamExt;
 use pb::api::v1::{
@@ -15,16 +16,17 @@ use crate::dev::stubs_test::{Stubs, opening};
 use crate::dev::talk_test::{formed_with, patient};
 use crate::dev::{Dev, DevOptions};
 
-/// The longest text.
+/// The maximum message size.
 const TEXT_BYTES: usize = 64 * 1024;
-/// 64 MiB of ended conversations are the bound; each holds 1 MiB, and goes on in another one.
+/// Enough messages to exceed the 64 MiB limit on closed conversations that await archiving. A
+/// conversation holds 1 MiB and then continues in a new one.
 const TEXTS: usize = 1_100;
-/// Messages of one customer on the way.
+/// Number of concurrent sends.
 const AT_ONCE: usize = 16;
 
 pub(super) async fn play() -> Heard {
     let env = memory::env(67);
-    // Without bounds on how fast a customer may write.
+    // Disable the customer rate limit.
     let floor = FLOOR.replace("customer_commands_max = 40", "customer_commands_max = 0");
     let options = DevOptions {
         floor: Some(floor),
@@ -61,7 +63,7 @@ pub(super) async fn play() -> Heard {
     heard
 }
 
-/// A conversation that has ended and left the state.
+/// Opens and closes a conversation, then waits until it is evicted to the archive.
 async fn ended(node: &mut Stubs, dev: &Dev, customer: &str) -> String {
     let id = node.opened(customer).await;
     let close = CloseRequest {
@@ -70,7 +72,7 @@ async fn ended(node: &mut Stubs, dev: &Dev, customer: &str) -> String {
         ..CloseRequest::default()
     };
     node.customers.close(close).await.unwrap();
-    // tidy: allow(sleep) played on the paused clock of the scene that calls this
+    // tidy: allow(sleep) the calling test runs with a paused clock
     sleep(RESTED).await;
     left(dev, &id).await;
     id
@@ -87,7 +89,7 @@ async fn read(
     node.customers.get_transcript(request).await
 }
 
-/// One customer writes more than all that may wait for the archives.
+/// Sends more data from one customer than the archive backlog allows.
 async fn talk(channel: &Channel, id: &str) {
     let text = "x".repeat(TEXT_BYTES);
     let sending = (0..TEXTS).map(|number| {

@@ -1,6 +1,6 @@
-//! What a node that begins, or that asks to join, is told.
+//! Refusals while a cluster is forming or a node is joining.
 //!
-//! Joining is asked on the port for nodes: no other call has these reasons.
+//! Join requests go to the peer port, because no public call returns these reasons.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What customers may not: texts, names, ids and states that are refused.
+//! Customer refusals: invalid messages, names, IDs and conversation states.
 
 use pb::api::v1::{
     CloseRequest, ErrorReason as R, GetTranscriptRequest, OpenRequest, RateRequest, SendRequest,
@@ -8,9 +8,9 @@ use tonic::{Response, Status};
 use super::{Heard, formed};
 use crate::dev::stubs_test::{Raw, Stubs, opening};
 
-/// The longest text, one byte longer.
+/// One byte more than the maximum message size.
 const TOO_LONG: usize = 64 * 1024 + 1;
-/// More than the floor lets a customer ask in its window.
+/// More messages than the customer rate limit allows in one window.
 const HASTY: usize = 64;
 
 pub(super) async fn play() -> Heard {
@@ -62,12 +62,12 @@ async fn texts(node: &mut Stubs, heard: &mut Heard) {
     send(node, &id, &long[1..]).await.unwrap();
     let frame = "x".repeat(api::limits::RECEIVE_BYTES_MAX);
     let said = heard.call(R::MessageTooLarge, send(node, &id, &frame).await);
-    assert_eq!(said["limitBytes"], "262144", "it is not even decoded");
+    assert_eq!(said["limitBytes"], "262144", "the message is rejected before decoding");
     let raw = Raw(node.channel.clone());
     let path = "/antiphon.api.v1.ConversationService/Send";
-    // A field of a number that does not exist, of a type that does not exist.
+    // An invalid field number and wire type.
     heard.call(R::MessageMalformed, raw.call(path, vec![0xff; 40]).await);
-    // A text that ends before its length does, and one that is no text.
+    // A truncated string, and a string that is not valid UTF-8.
     heard.call(R::MessageMalformed, raw.call(path, vec![10, 9, b'c']).await);
     heard.call(R::MessageMalformed, raw.call(path, vec![10, 1, 0xc3]).await);
     send(node, &id, "still here").await.unwrap();
@@ -114,7 +114,7 @@ async fn ids(node: &mut Stubs, heard: &mut Heard) {
         ..first
     };
     heard.call(R::RequestIdReused, node.customers.send(other).await);
-    // In a cell, in a cell that does not exist, and in the group that is no cell.
+    // An unknown conversation in an existing cell, in a nonexistent cell, and in the control group.
     for unknown in ["c1-999999999", "c77-5", "c0-5"] {
         let answer = send(node, unknown, "Hallo").await;
         heard.call(R::ConversationNotFound, answer);
@@ -151,5 +151,5 @@ async fn haste(node: &mut Stubs, heard: &mut Heard) {
             return;
         }
     }
-    panic!("{HASTY} messages at once were taken");
+    panic!("{HASTY} consecutive messages were not rate limited");
 }

@@ -1,4 +1,5 @@
-//! What a node says whose cluster has lost its majority: the leader that is left, and a follower.
+//! Refusals from a cluster that has lost its quorum, on a surviving leader and on a surviving
+//! follower.
 
 use pb::api::v1::{
     ErrorReason as R, GetTranscriptRequest, GetTranscriptResponse, SendRequest, SendResponse,
@@ -10,26 +11,29 @@ use crate::dev::Dev;
 use crate::dev::stubs_test::Stubs;
 use crate::dev::talk_test::by_role;
 
-/// A cluster with a conversation, of which one node is left: its leader, or one that follows.
+/// A cluster with open conversations in which only one node, the leader or a follower, is still
+/// running.
 struct Left {
     dev: Dev,
     at: usize,
     node: Stubs,
     id: String,
-    /// A conversation in a queue whose messages are stored where a site is cut off.
+    /// A conversation in a queue that spools messages at an isolated site.
     stored: String,
 }
 
 pub(super) async fn play() -> Heard {
     let mut heard = Heard::default();
     let mut leader = left(66, 0).await;
-    // It believes that it leads: what is asked at first goes into its log, and may yet be done.
+    // The node still believes that it is the leader, so the first write is appended to its log and
+    // may yet commit.
     heard.call(R::OutcomeUnknown, leader.send().await);
     heard.call(R::QuorumLost, leader.send().await);
     heard.call(R::QuorumLost, leader.read().await);
     leader.end().await;
     let mut follower = left(69, 1).await;
-    // A read is asked again when its path broke. An act on a path that still seemed whole has an unknown outcome.
+    // Read first, because a read is retried when its connection breaks. A write on a connection
+    // that still looked healthy would have an unknown outcome.
     heard.call(R::NotLeader, follower.read().await);
     heard.call(R::NotLeader, follower.send().await);
     follower.id = follower.stored.clone();

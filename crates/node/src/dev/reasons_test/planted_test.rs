@@ -1,5 +1,5 @@
-//! What takes a long life, several cells or a defect: each is planted in every replica alike, and the answers are
-//! those of the machine.
+//! Refusals that normally require a long-running cluster, several cells or a bug. The same state is
+//! injected into every replica, and the real state machine responds.
 
 use domain::cell::{Planted, arm_defects};
 use pb::api::v1::{ErrorReason as R, OpenRequest, OpenResponse, SendRequest};

@@ -1,5 +1,5 @@
-//! What supervisors and operators may not: queues that are paused or not, nodes that are not there, plans made
-//! against another version.
+//! Supervisor and operator refusals: queue pause state, unknown or unreachable nodes, and stale
+//! configuration versions.
 
 use pb::api::v1::{
     ApplyFloorPlanRequest, ApplyLayoutRequest, ErrorReason as R, GetFloorPlanRequest,
@@ -117,5 +117,5 @@ async fn nodes(node: &mut Stubs, heard: &mut Heard, dev: &Dev) {
     };
     let answer = node.cluster.withdraw_site(withdraw).await;
     let said = heard.call(R::ClusterDegraded, answer);
-    assert!(said["problem"].contains("does not answer"), "{said:?}");
+    assert!(said["problem"].contains("is unreachable"), "{said:?}");
 }

@@ -1,5 +1,5 @@
-//! What streams are refused and ended for: a beginning that is none, a cursor ahead of everything, one reader too
-//! many, a node that goes.
+//! Stream refusals and end reasons: protocol violations, a cursor beyond the last item, too many
+//! streams, and a draining node.
 
 use pb::api::v1::{
     AttachBegin, AttachRequest, ErrorReason as R, SendRequest, attach_request, attach_response,
@@ -13,7 +13,7 @@ use crate::dev::Dev;
 use crate::dev::stubs_test::{Attached, Stubs};
 use crate::dev::talk_test::by_role;
 
-/// Streams that one conversation bears.
+/// Maximum number of streams per conversation.
 const BORNE: usize = 64;
 
 pub(super) async fn play() -> Heard {
@@ -29,7 +29,7 @@ pub(super) async fn play() -> Heard {
     heard
 }
 
-/// What a stream that begins so hears first.
+/// Opens a stream with the given first message and returns its first response.
 async fn first(
     channel: &Channel,
     first: attach_request::Request,
@@ -62,7 +62,7 @@ async fn beginnings(node: &Stubs, heard: &mut Heard, id: &str) {
     assert!(said.contains_key("lastSequence"), "{said:?}");
 }
 
-/// A text that is refused, and the stream goes on; a second beginning, and it ends.
+/// Checks that a refused message leaves the stream open, and that a second `Begin` ends it.
 async fn words(node: &Stubs, heard: &mut Heard, id: &str) {
     use attach_response::Response;
     let stream = Attached::begin(node.channel.clone(), id, 0).await;
@@ -76,7 +76,7 @@ async fn words(node: &Stubs, heard: &mut Heard, id: &str) {
     say(send(id, "heard")).await;
     let (mut refused, mut sent) = (0, 0);
     while refused + sent < 2 {
-        match stream.next().await.unwrap().expect("it goes on") {
+        match stream.next().await.unwrap().expect("the stream stays open") {
             Response::Refused(empty) => {
                 let reason = empty.refusal.unwrap_or_default().reason();
                 assert_eq!(reason, R::MessageEmpty);
@@ -102,7 +102,7 @@ async fn crowd(node: &Stubs, heard: &mut Heard, id: &str) {
     for _ in 0..BORNE {
         let stream = Attached::begin(node.channel.clone(), id, 0).await;
         let mut stream = stream.unwrap();
-        stream.next().await.unwrap().expect("it is welcomed");
+        stream.next().await.unwrap().expect("the welcome message arrives");
         held.push(stream);
     }
     heard.call(
@@ -111,18 +111,18 @@ async fn crowd(node: &Stubs, heard: &mut Heard, id: &str) {
     );
 }
 
-/// The leader goes: its streams are ended with a word, and new ones are refused.
+/// Drains the leader. Its open streams end with a reason, and new streams are refused.
 async fn drain(env: &Env, dev: &Dev, heard: &mut Heard, id: &str) {
     let (_, leader) = by_role(dev).await;
     let going = &dev.nodes()[leader];
     let node = Stubs::at(env, going).await;
     let stream = Attached::begin(node.channel.clone(), id, 0).await;
     let mut stream = stream.unwrap();
-    stream.next().await.unwrap().expect("it is welcomed");
+    stream.next().await.unwrap().expect("the welcome message arrives");
     let (_, refused) = tokio::join!(going.shutdown(), first(&node.channel, begin(id, 0)));
     heard.call(R::NodeDraining, refused);
     loop {
-        let said = stream.next().await.unwrap().expect("an end is told");
+        let said = stream.next().await.unwrap().expect("the stream ends with a reason");
         if let attach_response::Response::Ended(ended) = said {
             heard.ended(R::NodeDraining, &ended);
             assert!(ended.cursor > 0 && !ended.endpoints.is_empty(), "{ended:?}");

@@ -1,6 +1,8 @@
-//! Which entries of each group the journal holds, from the heads of its segments.
-//! Promise: a few heads are read, and a whole segment only where a group began in it.
-//! Not here: whether every entry between is there and whole (`read`).
+//! Determines which range of entries the journal holds for each group, using the group summaries at
+//! the start of its segments.
+//!
+//! This normally reads only a few segment beginnings, and reads a whole segment only if a group
+//! first appears in it. It does not verify the entries in between; `read` does that.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,14 +18,15 @@ use super::read::{Piece, Pieces};
 use crate::GroupId;
 use crate::frame::FileHead;
 
-/// What the groups were when a segment began: 200 bytes each and tens of groups, with a wide margin.
+/// Number of bytes read to get a segment's group summaries. They take 200 bytes each for tens of
+/// groups, so this leaves a wide margin.
 const HEADS_BYTES_MAX: usize = 64 << 10;
 
-/// What the log of each group was when a segment began.
+/// The state of each group's log at the start of a segment.
 pub type Heads = BTreeMap<GroupId, Restated>;
 
-/// The first and the last entry of each group in the segments `names` of the folder `dir`; `log` is the
-/// folder of the log that goes on behind them.
+/// Returns the first and last entry index of each group in the journal segments `names` in `dir`.
+/// `log` is the directory of the live log, which continues after the journal.
 pub async fn ranges(
     disk: &dyn Disk,
     (dir, log): (&Path, &Path),
@@ -55,7 +58,8 @@ pub async fn ranges(
             ),
             None => lasts.clone(),
         };
-        // A group that the next segment knows and this one does not began in this one.
+        // A group that is in the next segment's summaries but not in this one's first appears in
+        // this segment.
         if next.keys().any(|group| !firsts.contains_key(group)) {
             for (group, first) in ends(disk, &path(name), name.number).await?.0 {
                 firsts.entry(group).or_insert(first);
@@ -77,7 +81,8 @@ fn lasts_of(heads: &Heads) -> BTreeMap<GroupId, u64> {
         .collect()
 }
 
-/// What stands at the beginning of a segment; `None` when it is not there or its head is unreadable.
+/// Reads the group summaries at the start of a segment. Returns `None` if the file is missing or
+/// its header is unreadable.
 pub async fn heads(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Option<Heads>> {
     let open = Open {
         create: Create::Never,
@@ -104,7 +109,8 @@ pub async fn heads(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Opti
 
 type Ends = (BTreeMap<GroupId, u64>, BTreeMap<GroupId, u64>);
 
-/// The first and the last entry of each group that has any in a segment.
+/// Scans a whole segment and returns the first and last entry index of each group that has entries
+/// in it.
 async fn ends(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Ends> {
     let (mut firsts, mut lasts) = Ends::default();
     let Some(pieces) = Pieces::of(disk, path, number).await? else {

@@ -1,6 +1,7 @@
-//! Names of the journal's files, and which there are.
-//! Promise: a name gives day and number of its segment alone; other files are left where they are.
-//! Not here: what stands in them (`read`).
+//! Naming and listing of journal files.
+//!
+//! A file name encodes only the segment's day and number. Files with other names are ignored and
+//! left untouched. `read` parses the file contents.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,12 +18,12 @@ const OPEN: Open = Open {
     lane: DiskLane::Bulk,
 };
 
-/// A segment's name in the journal. The order is that of the log.
+/// The name of a segment file in the journal. Names sort in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileName {
-    /// Its number in the log.
+    /// The segment's number in the write-ahead log.
     pub number: u32,
-    /// The UTC day on which it left the log.
+    /// The UTC day on which the segment was moved to the journal, in days since 1970-01-01.
     pub day: u16,
 }
 
@@ -33,7 +34,7 @@ impl fmt::Display for FileName {
 }
 
 impl FileName {
-    /// The name read back.
+    /// Parses a file name. Returns `None` if it is not a canonical journal segment name.
     pub fn named(text: &str) -> Option<Self> {
         let (date, number) = text.strip_suffix(".wal")?.rsplit_once('-')?;
         let name = Self {
@@ -43,7 +44,7 @@ impl FileName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// The salt of the segment, if its head can be read.
+    /// Reads the segment's salt. Returns `None` if its header is unreadable.
     pub async fn salt(self, disk: &dyn Disk, dir: &Path) -> io::Result<Option<u32>> {
         let file = disk.open(&dir.join(self.to_string()), OPEN).await?;
         let head = file.read_at(0, SEGMENT_HEAD_BYTES).await?;
@@ -54,7 +55,7 @@ impl FileName {
     }
 }
 
-/// The journal's files with their bytes, in the order of the log.
+/// Lists the journal's files with their sizes in bytes, in log order.
 pub async fn list(disk: &dyn Disk, dir: &Path) -> io::Result<BTreeMap<FileName, u64>> {
     let texts = disk.list(dir).await?;
     let mut files = BTreeMap::new();
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_found_by_its_name_and_others_are_not() {
+    fn file_name_round_trips_and_other_names_are_rejected() {
         let name = FileName {
             day: 20_784,
             number: 17,

@@ -1,12 +1,13 @@
-//! The audit journal: segments of the log that no group needs any more, moved beside it and kept for a
-//! while.
-//! Promise: a segment is moved, never copied, and leaves the log durably before the next one does; days
-//! and bytes are bounded; where room on the disk runs short the journal gives way before anything else.
-//! Not here: reading it (`read`). Nothing of it is ever read to open a log: whatever happens to the
-//! folder, a node starts and serves as it would without.
+//! The audit journal: retains write-ahead log segments for a limited time after no group needs
+//! them.
 //!
-//! A segment lies at `journal/YYYY-MM-DD-NUMBER.wal`, the day being the UTC day on which it left the log.
-//! It is the log's file, of all groups together, byte for byte.
+//! A segment is moved, never copied, and each move is durable before the next one starts. The
+//! journal is limited by age and size, and it is the first data to be deleted when disk space runs
+//! low. Log recovery never depends on the journal, so a node starts and serves normally whatever
+//! happens to its directory. `read` reads and verifies the journal.
+//!
+//! A segment is stored at `journal/YYYY-MM-DD-NUMBER.wal`, where the date is the UTC day on which
+//! it left the log. It is the unmodified log file and contains the entries of all groups.
 
 mod extent;
 mod files;
@@ -28,54 +29,57 @@ use crate::GroupId;
 
 pub use read::{JournalContent, JournalFault, JournalGroup, JournalProblem, read_journal};
 
-/// The bounds of a journal.
+/// Retention limits of the audit journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalOptions {
-    /// Days for which a segment is kept, counted from the day on which it left the log; 0 keeps none.
+    /// Number of days to retain a segment, counted from the day on which it left the log. 0 retains
+    /// nothing.
     pub days: u32,
-    /// Bytes of all its files; what is beyond goes, the oldest first.
+    /// Maximum total size of the journal in bytes. The oldest segments are deleted first.
     pub max_bytes: u64,
-    /// Bytes that must stay free on the disk for all else. Below it the journal gives way, the oldest
-    /// segments first, until it is empty.
+    /// Minimum free disk space in bytes. Below it, journal segments are deleted, oldest first,
+    /// until enough is free or the journal is empty.
     pub free_bytes_min: u64,
 }
 
-/// Entries of one group that stand in the journal.
+/// The range of one group's log entries that the journal contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalRange {
-    /// The group.
+    /// The ID of the Raft group.
     pub group: GroupId,
-    /// The first entry.
+    /// The index of the first entry in the journal.
     pub first: u64,
-    /// The last one.
+    /// The index of the last entry in the journal.
     pub last: u64,
 }
 
-/// How a journal is.
+/// The size and health of the audit journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JournalStatus {
-    /// Segments kept.
+    /// The number of segments in the journal.
     pub segments: u64,
-    /// Their bytes.
+    /// The total size of the segments, in bytes.
     pub bytes: u64,
-    /// The oldest UTC day, counted from 1970-01-01; `None` when it is empty.
+    /// The UTC day of the oldest segment, in days since 1970-01-01, or `None` if the journal is
+    /// empty.
     pub oldest_day: Option<u32>,
-    /// What it held of each group at the last [`Journal::look`].
+    /// The entry range of each group as of the last [`Journal::refresh_ranges`].
     pub ranges: Vec<JournalRange>,
-    /// Why it could not keep what it should have, until it can again.
+    /// The error that currently prevents the journal from retaining segments. It is cleared on
+    /// recovery.
     pub fault: Option<Arc<str>>,
 }
 
-/// What was let go.
+/// A summary of the journal segments that were deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JournalPruned {
-    /// Segments.
+    /// The number of segments deleted.
     pub segments: u64,
-    /// Their bytes.
+    /// The total size of the deleted segments, in bytes.
     pub bytes: u64,
 }
 
-/// The audit journal of a node. Cheap to clone.
+/// A handle to a node's audit journal. Cheap to clone.
 #[derive(Clone)]
 pub struct Journal {
     shared: Arc<Shared>,
@@ -87,30 +91,31 @@ struct Shared {
     dir: PathBuf,
     log: PathBuf,
     options: JournalOptions,
-    /// The right to change the folder: one operation at a time.
+    /// Serializes the operations on the journal directory.
     turn: Semaphore,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The files with their bytes.
+    /// The journal's files and their sizes in bytes.
     files: BTreeMap<FileName, u64>,
-    /// Whether those are all: the folder could be read.
+    /// True once the directory has been listed successfully, so that `files` is complete.
     is_listed: bool,
-    /// The first and the last file when the ranges were looked for, and what was found.
+    /// The first and last file at the time `ranges` was computed.
     looked: Option<(FileName, FileName)>,
     ranges: Vec<JournalRange>,
     fault: Option<Arc<str>>,
 }
 
-/// Where the journal of the log in `log` lies.
+/// Returns the journal directory for the write-ahead log in `log`.
 #[must_use]
 pub fn journal_dir(log: &Path) -> PathBuf {
     log.with_file_name("journal")
 }
 
-/// The segments of a journal with their names, by number; none where there is no journal.
+/// Returns the file names of the journal's segments by number. The map is empty if the directory
+/// does not exist.
 pub(super) async fn journal_files(
     disk: &dyn Disk,
     dir: &Path,
@@ -125,7 +130,8 @@ pub(super) async fn journal_files(
 }
 
 impl Journal {
-    /// The journal of the log in `log`, as yet without its files.
+    /// Creates the journal for the write-ahead log in `log`. Its files are not listed until
+    /// `initialize` is called.
     pub(super) fn of(env: &Env, log: &Path, options: JournalOptions) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -140,8 +146,8 @@ impl Journal {
         }
     }
 
-    /// Finds what is kept, once the log is open with `segments`, and enforces the bounds. A folder that
-    /// cannot be used is said, and tried again at each sweep.
+    /// Lists the journal's files and enforces its limits, after the log has been opened with
+    /// `segments`. If the directory is unusable, the fault is reported and each sweep retries.
     pub(super) async fn begin(&self, segments: &BTreeMap<u32, Arc<Segment>>) {
         let begun = async {
             let _turn = self.turn().await?;
@@ -165,8 +171,11 @@ impl Journal {
         Ok(())
     }
 
-    /// A move that a crash cut in two leaves a segment in both folders: it is the log's, which moves it
-    /// again. Another file of the same number is no double: the log was made anew.
+    /// Removes journal files that are also still in the log because a crash interrupted their move.
+    /// The log will move them again.
+    ///
+    /// A file with the same number but a different salt is kept, because it belongs to an earlier
+    /// log that was recreated.
     async fn drop_doubles(&self, segments: &BTreeMap<u32, Arc<Segment>>) -> io::Result<()> {
         let shared = &*self.shared;
         let names: Vec<FileName> = shared.state.lock().files.keys().copied().collect();
@@ -181,13 +190,13 @@ impl Journal {
         Ok(())
     }
 
-    /// The bounds in force.
+    /// Returns the configured retention limits.
     #[must_use]
     pub fn options(&self) -> JournalOptions {
         self.shared.options
     }
 
-    /// How it is.
+    /// Returns the journal's size, entry ranges and current fault.
     #[must_use]
     pub fn status(&self) -> JournalStatus {
         let state = self.shared.state.lock();
@@ -200,10 +209,10 @@ impl Journal {
         }
     }
 
-    /// Enforces the bounds: what is too old, too much, or in the way on a disk without room goes.
+    /// Deletes the oldest segments until the age, size and free space limits are met.
     ///
     /// # Errors
-    /// When the disk refuses; the rest is tried at the next sweep.
+    /// Fails if a disk operation fails. The next sweep retries the remaining work.
     pub async fn sweep(&self) -> io::Result<JournalPruned> {
         let _turn = self.turn().await?;
         let is_listed = self.shared.state.lock().is_listed;
@@ -216,25 +225,27 @@ impl Journal {
         Ok(pruned)
     }
 
-    /// Takes a segment that no group needs: kept here if the bounds let it, else removed. It has left
-    /// the log durably when this returns.
+    /// Moves a segment that no group needs into the journal, or deletes it if the limits do not
+    /// allow keeping it. The segment has durably left the log when this returns.
     pub(super) async fn take(&self, segment: &Segment) -> io::Result<()> {
         let _turn = self.turn().await?;
         let shared = &*self.shared;
         match self.keep(segment).await {
-            // First where it came to: gone from the log alone it would be lost.
+            // Sync the destination first. If only the removal from the log were durable, a crash
+            // would lose the segment.
             Ok(true) => shared.disk.sync_dir(&shared.dir).await?,
             Ok(false) => shared.disk.remove(&segment.path).await?,
             Err(error) => {
                 self.fault(&error);
-                // It must not lie in the log for ever because the journal cannot have it.
+                // A journal failure must not keep the segment in the log forever.
                 shared.disk.remove(&segment.path).await?;
             }
         }
         shared.disk.sync_dir(&shared.log).await
     }
 
-    /// Moves a segment here if there is room; an error leaves it in the log's folder.
+    /// Moves a segment into the journal if the limits allow it, and returns whether it was moved.
+    /// On error, the segment stays in the log directory.
     async fn keep(&self, segment: &Segment) -> io::Result<bool> {
         let shared = &*self.shared;
         let bytes = segment.reader.len().await?;
@@ -248,7 +259,7 @@ impl Journal {
         };
         let path = shared.dir.join(name.to_string());
         if shared.disk.rename(&segment.path, &path).await.is_err() {
-            // The folder may have been taken away.
+            // The journal directory may have been deleted.
             shared.disk.create_dir_all(&shared.dir).await?;
             shared.disk.rename(&segment.path, &path).await?;
         }
@@ -258,7 +269,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// The log needs `bytes` on a disk that is full: lets go as much, the oldest first; what it let go.
+    /// Deletes the oldest segments to free `bytes` bytes for the log on a full disk, and returns
+    /// what was deleted.
     pub(super) async fn give_way(&self, bytes: u64) -> JournalPruned {
         let mut pruned = JournalPruned::default();
         let Ok(_turn) = self.turn().await else {
@@ -279,10 +291,11 @@ impl Journal {
         pruned
     }
 
-    /// Looks which entries are kept of each group, if that has changed since the last look.
+    /// Recomputes the entry range of each group if the journal's files have changed since the last
+    /// call.
     ///
     /// # Errors
-    /// When a file cannot be read; what was known stays.
+    /// Fails if a file cannot be read. The previous ranges are kept.
     pub async fn look(&self) -> io::Result<()> {
         let _turn = self.turn().await?;
         let shared = &*self.shared;
@@ -316,8 +329,10 @@ impl Journal {
         state.files.first_key_value().map(|(name, _)| *name)
     }
 
-    /// Drops what must go for `incoming` bytes more to fit. What that frees is reckoned: some disks say so
-    /// seconds later, and the whole journal would have gone by then.
+    /// Deletes the oldest segments until `incoming` more bytes fit within the limits.
+    ///
+    /// The freed space is calculated instead of queried, because some file systems report it
+    /// seconds later, by which time the whole journal would have been deleted.
     async fn prune(&self, incoming: u64) -> io::Result<JournalPruned> {
         let mut pruned = JournalPruned::default();
         let free = self.free().await;
@@ -329,7 +344,8 @@ impl Journal {
         Ok(pruned)
     }
 
-    /// Bytes free on the disk; where it does not say, its refusals alone count.
+    /// Returns the free disk space in bytes. If it cannot be determined, returns `u64::MAX`, so
+    /// that only disk-full errors trigger deletion.
     async fn free(&self) -> u64 {
         let free = self.shared.disk.free_space(&self.shared.dir).await;
         free.unwrap_or(u64::MAX)
@@ -349,7 +365,7 @@ impl Journal {
             || free < free_bytes_min
     }
 
-    /// Whether a segment may come in, once all that must go for it has gone.
+    /// Returns true if the limits allow adding a segment of `bytes` bytes. Call this after pruning.
     async fn has_room_for(&self, bytes: u64) -> bool {
         let JournalOptions {
             days,
@@ -362,14 +378,14 @@ impl Journal {
     async fn drop_file(&self, name: FileName, pruned: &mut JournalPruned) -> io::Result<()> {
         let shared = &*self.shared;
         match shared.disk.remove(&shared.dir.join(name.to_string())).await {
-            // Somebody else may have taken it away.
+            // The file may have been deleted externally.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let bytes = shared.state.lock().files.remove(&name);
         pruned.segments += 1;
         pruned.bytes += bytes.unwrap_or(0);
-        // A removal that a crash undoes is made again at the next start.
+        // If a crash undoes the removal, it is repeated at the next startup.
         shared.disk.sync_dir(&shared.dir).await
     }
 
@@ -379,13 +395,13 @@ impl Journal {
             tracing::info!(
                 segments,
                 bytes,
-                "segments of the audit journal that are kept no longer were dropped"
+                "deleted audit journal segments to stay within the retention limits"
             );
         }
     }
 
     fn fault(&self, error: &io::Error) {
-        tracing::warn!(%error, "the audit journal cannot keep what it should; the log goes on without it");
+        tracing::warn!(%error, "the audit journal failed to retain segments; the write-ahead log continues without it");
         self.shared.state.lock().fault = Some(error.to_string().into());
     }
 }

@@ -1,7 +1,9 @@
-//! Reading a journal as it stands: what it holds of each group, and what of it does not hold.
-//! Promise: nothing on disk is changed; one segment at a time is in memory; damage is named by entry and
-//! place and never ends the reading; what stands behind it is read on.
-//! Not here: what entries mean (`node::verify`).
+//! Read-only verification of the audit journal: reports each group's entry range and any integrity
+//! problems.
+//!
+//! Nothing on disk is modified, and only one segment is in memory at a time. Damage is reported
+//! with its entries and location, and reading continues after it. The `verify` crate interprets the
+//! entries.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,71 +24,76 @@ use super::files::{self, FileName};
 use super::journal_dir;
 use crate::GroupId;
 
-/// Problems that are told one by one; the rest is counted. A person acts on the first.
+/// Maximum number of problems that are listed individually. Further problems are only counted,
+/// because an operator acts on the first ones.
 const PROBLEMS_MAX: usize = 100;
 
-/// What a journal holds.
+/// The contents of an audit journal and the problems found in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JournalContent {
-    /// Segments kept.
+    /// The number of segments in the journal.
     pub segments: u64,
-    /// Their bytes.
+    /// The total size of the segments, in bytes.
     pub bytes: u64,
-    /// The oldest UTC day, counted from 1970-01-01; `None` when it is empty.
+    /// The UTC day of the oldest segment, in days since 1970-01-01, or `None` if the journal is
+    /// empty.
     pub oldest_day: Option<u32>,
-    /// The newest one.
+    /// The UTC day of the newest segment, in days since 1970-01-01, or `None` if the journal is
+    /// empty.
     pub newest_day: Option<u32>,
-    /// What it holds of each group of which it holds anything, in order.
+    /// The groups that have entries in the journal, sorted by ID.
     pub groups: Vec<JournalGroup>,
-    /// What does not hold, in the order of the files.
+    /// The integrity problems found, in file order.
     pub problems: Vec<JournalProblem>,
-    /// Further problems, which are not told one by one.
+    /// The number of additional problems that are not listed in `problems`.
     pub more_problems: u64,
 }
 
-/// What a journal holds of one group.
+/// The entries that the journal contains for one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JournalGroup {
-    /// The group.
+    /// The ID of the Raft group.
     pub group: GroupId,
-    /// The first and the last entry held.
+    /// The indexes of the first and last entry in the journal.
     pub indexes: RangeInclusive<u64>,
-    /// Entries that can be read between them, both included.
+    /// The number of readable entries within `indexes`.
     pub entries: u64,
-    /// Entries behind the last one that neither the journal holds nor the log; `None` when the log goes
-    /// on where the journal ends.
+    /// The entries between the end of the journal and the start of the live log that are in
+    /// neither, or `None` if there is no gap.
     pub gap: Option<RangeInclusive<u64>>,
 }
 
-/// Something that does not hold.
+/// An integrity problem in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JournalProblem {
-    /// What it is.
+    /// The kind of problem.
     pub fault: JournalFault,
-    /// The group and its entries concerned; `None` where that cannot be told.
+    /// The affected group and entry indexes, or `None` if they cannot be determined.
     pub entries: Option<(GroupId, RangeInclusive<u64>)>,
-    /// Where it stands.
+    /// The file and offset of the problem.
     pub place: Place,
 }
 
-/// Kinds of problems.
+/// The kinds of integrity problems in a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JournalFault {
-    /// Bytes that fit no checksum: the entries cannot be read.
+    /// A checksum does not match, so the entries are unreadable.
     Checksum,
-    /// A record whose content does not fit the hash chain of its group although its checksum fits: it
+    /// A record has a valid checksum but does not match its group's hash chain, which means that it
     /// was altered.
     Chain,
-    /// A segment between others is not there.
+    /// A segment or a range of entries is missing from the middle of the journal.
     Missing,
-    /// A segment that cannot be read at all: its head is damaged, or a later version wrote it.
+    /// A whole segment is unreadable, because its header is damaged or it has a newer format
+    /// version.
     Unreadable,
 }
 
-/// Reads the journal beside the log in `log`; an empty one where there is none.
+/// Reads and verifies the journal of the write-ahead log in `log`. A missing journal is reported as
+/// empty.
 ///
 /// # Errors
-/// When the disk fails; what is damaged is in the content.
+/// Fails if a disk operation fails. Damaged data is not an error and is listed in the result.
 pub async fn read_journal(disk: Arc<dyn Disk>, log: &Path) -> io::Result<JournalContent> {
     let dir = journal_dir(log);
     let files = match files::list(&*disk, &dir).await {
@@ -104,21 +111,22 @@ pub async fn read_journal(disk: Arc<dyn Disk>, log: &Path) -> io::Result<Journal
     Ok(reading.finish())
 }
 
-/// Something that stands in a segment.
+/// An item found while scanning a segment.
 pub enum Piece {
     Frame(Frame),
-    /// Bytes that are no frame, up to the next one.
+    /// A run of invalid bytes that extends to the next valid frame.
     Damage,
 }
 
-/// A segment in memory.
+/// A segment that has been loaded into memory.
 pub struct Pieces {
     salt: u32,
     content: Bytes,
 }
 
 impl Pieces {
-    /// Reads a segment; `None` when it is no segment of this number that this version can read.
+    /// Loads a segment. Returns `None` if its header is invalid, has a different number or has a
+    /// newer format version.
     pub async fn of(disk: &dyn Disk, path: &Path, number: u32) -> io::Result<Option<Self>> {
         let segment = match open_one(disk, path, number).await {
             Ok(segment) => segment,
@@ -133,7 +141,7 @@ impl Pieces {
         Ok(Some(Self { salt, content }))
     }
 
-    /// Gives every frame, and every stretch of bytes that is none, to `each`.
+    /// Calls the callback with the offset of every frame and of every run of damaged bytes.
     pub fn each(&self, each: &mut dyn FnMut(usize, Piece)) {
         let (mut at, mut batch_end) = (SEGMENT_HEAD_BYTES, None);
         while at < self.content.len() {
@@ -146,11 +154,12 @@ impl Pieces {
                     each(at, Piece::Frame(frame));
                     at += bytes;
                 }
-                // A marker needs no sync of its own: a crash behind it may have torn it, and nothing else.
+                // Sync markers are not themselves synced, so a crash can tear one without damaging
+                // any data.
                 Err(_) if batch_end == Some(at) => at += MARKER_BYTES,
                 Err(_) => {
                     let next = self.next_frame(at);
-                    // Zeros were never written: the rest of a segment.
+                    // Zeros are the unused, preallocated remainder of the segment.
                     if self.content[at..next].iter().any(|byte| *byte != 0) {
                         each(at, Piece::Damage);
                     }
@@ -160,8 +169,8 @@ impl Pieces {
         }
     }
 
-    /// The first frame behind `at`, or the end. Frames are seeded with the file's salt, so that no
-    /// payload looks like one.
+    /// Returns the offset of the first valid frame after `at`, or the end of the segment. Checksums
+    /// are salted per file, so a payload cannot be mistaken for a frame.
     fn next_frame(&self, at: usize) -> usize {
         (at + 8..self.content.len())
             .step_by(8)
@@ -170,26 +179,26 @@ impl Pieces {
     }
 }
 
-/// One group while its segments are read.
+/// The verification state of one group while the journal is being read.
 #[derive(Default)]
 struct Track {
-    /// The last entry, held or known of, with the chain there unless what makes it is damaged.
+    /// The index and chain hash of the last entry that was read or that a summary referred to.
     last: Option<(u64, Chain)>,
     held: Option<RangeInclusive<u64>>,
-    /// Between the ends of `held`: entries that cannot be read or never were here.
+    /// The number of entries within `retained` that are unreadable or were never in this log.
     lacking: u64,
     gap: Option<RangeInclusive<u64>>,
 }
 
-/// The reading of a journal.
+/// The state of one verification pass over a journal.
 #[derive(Default)]
 struct Reading {
     content: JournalContent,
     tracks: BTreeMap<GroupId, Track>,
     previous: Option<u32>,
-    /// The damage seen last, for the entries that turn out to be missing behind it.
+    /// The most recent damage. Entries that turn out to be missing after it are attributed to it.
     damage: Option<(JournalFault, Place)>,
-    /// Whether entries were named for it.
+    /// True if missing entries have already been attributed to `damage`.
     is_named: bool,
 }
 
@@ -239,7 +248,8 @@ impl Reading {
         }
     }
 
-    /// A log cut behind an entry that it never had lacks those up to there.
+    /// Applies a truncation. If it keeps an entry that was never seen, the entries up to that one
+    /// are reported as missing.
     fn cut(&mut self, (group, keep): (GroupId, Option<Base>), place: &dyn Fn() -> Place) {
         let last = self.track(group).last.map(|(last, _)| last);
         if let Some((last, keep)) = last.zip(keep.map(|keep| keep.id.index))
@@ -263,7 +273,7 @@ impl Reading {
     ) {
         let index = at.id.index;
         let track = self.track(group);
-        // A log begins with an empty chain.
+        // A log starts with an all-zero chain hash.
         let begins = track.last.is_none() && is_first && index <= 1;
         let before = match track.last {
             Some((last, chain)) if last + 1 == index => Some(chain),
@@ -282,11 +292,13 @@ impl Reading {
                 place: place(),
             });
         }
-        // One altered record is named once: those behind it were chained to what it had been.
+        // Continue from the stored chain hash, so that an altered record is reported only once.
+        // Later records were chained to its original content.
         self.track(group).hold(at);
     }
 
-    /// What the head of a segment says of a group: it must be what the segments before it made.
+    /// Checks that a group summary at the start of a segment matches the state derived from the
+    /// preceding segments.
     fn restated(&mut self, group: GroupId, state: &Restated, place: &dyn Fn() -> Place) {
         let Some(last) = state.last else { return };
         let index = last.id.index;
@@ -304,7 +316,8 @@ impl Reading {
         self.track(group).last = Some((index, last.chain));
     }
 
-    /// What the log that goes on says of the journal's end.
+    /// Compares the end of the journal with the first segment of the live log, to detect a gap or a
+    /// chain mismatch.
     async fn join(&mut self, disk: &dyn Disk, log: &Path, newest: u32) -> io::Result<()> {
         let names = match disk.list(log).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -335,7 +348,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Entries that should have come before `place` and did not.
+    /// Reports entries that should have appeared before `location` but did not.
     fn lost(&mut self, entries: (GroupId, RangeInclusive<u64>), place: &dyn Fn() -> Place) {
         let track = self.track(entries.0);
         if track.held.is_some() {
@@ -360,7 +373,8 @@ impl Reading {
         self.is_named = false;
     }
 
-    /// Damage behind which no entry was missing is told without one.
+    /// Reports the pending damage without an entry range if no missing entries were attributed to
+    /// it.
     fn name_damage(&mut self) {
         let unnamed = self.damage.take().filter(|_| !self.is_named);
         if let Some((fault, place)) = unnamed {
@@ -414,7 +428,8 @@ impl Track {
         });
     }
 
-    /// A purge beyond the log is a snapshot from the leader: the entries before it never were here.
+    /// Applies a purge. A purge beyond the end of the log means that a snapshot was installed, so
+    /// the skipped entries were never in this log.
     fn purge(&mut self, upto: Base) {
         let index = upto.id.index;
         if let Some((last, _)) = self.last

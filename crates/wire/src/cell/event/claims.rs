@@ -1,6 +1,6 @@
-//! Events of work across cells in their stored form.
-//! Promise: every field that decides the state is written.
-//! Not here: all other events (`event`).
+//! Encodes cross-cell routing events for the hash chain.
+//!
+//! Every field that affects the state is written. All other events are in the parent module.
 
 use ::pb::store::v1::{self as pb, applied_event::Kind};
 use domain::cell::across::SlotEnd;

@@ -1,6 +1,7 @@
-//! What may clear a timer, and what shows that one has fired.
-//! Promise: every kind of timer is named.
-//! Not here: whether one was due (`deadlines_fire_once`).
+//! Maps events to the timers that they can cancel, and to the timers that must have fired to
+//! produce them.
+//!
+//! Every kind of timer is covered. `deadlines_fire_once` checks whether a timer was due.
 
 use super::super::timers::Armed;
 use crate::cell::conversation::Phase;
@@ -9,10 +10,10 @@ use crate::cell::event::{Event, Warning};
 use crate::cell::transcript::HoldReason;
 use crate::ids::ConversationId;
 
-/// What an entry did to one conversation, as far as timers go.
+/// The effects of one entry on a conversation that are relevant to its timers.
 #[derive(Default)]
 pub(super) struct Causes {
-    /// Timers that have fired.
+    /// The timers that fired.
     pub(super) fired: Vec<Armed>,
     moved: bool,
     offer_ended: bool,
@@ -30,7 +31,7 @@ pub(super) struct Causes {
 }
 
 impl Causes {
-    /// Follows an event of the conversation, or of its owner or its plan.
+    /// Records an event that affects the conversation, its owner or its routing configuration.
     pub(super) fn add(&mut self, event: &Event) {
         match event {
             Event::PhaseChanged { .. } | Event::Opened { .. } => self.moved = true,
@@ -50,13 +51,13 @@ impl Causes {
         }
     }
 
-    /// Whether it stands elsewhere by an earlier event.
+    /// Returns true if an earlier event in this entry opened the conversation or changed its phase.
     pub(super) fn has_moved(&self) -> bool {
         self.moved
     }
 }
 
-/// Whether something happened that clears a timer of this kind.
+/// Returns true if the recorded effects can cancel a timer of this kind.
 pub(super) fn clears(causes: &Causes, timer: Timer) -> bool {
     let by_kind = match timer {
         Timer::OfferLapses => causes.offer_ended,
@@ -73,7 +74,8 @@ pub(super) fn clears(causes: &Causes, timer: Timer) -> bool {
     by_kind || causes.set_aside || causes.plan
 }
 
-/// The timers of which one must have been due for this to happen in a tick.
+/// Returns the conversation that an event changes and the timers that can produce this event during
+/// a tick.
 pub(super) fn moved_by(event: &Event) -> Option<(ConversationId, &'static [Timer])> {
     Some(match event {
         Event::Warned {
@@ -99,7 +101,7 @@ pub(super) fn moved_by(event: &Event) -> Option<(ConversationId, &'static [Timer
     })
 }
 
-/// The timers that lead to this phase.
+/// Returns the timers that can move a conversation into this phase.
 fn of_phase(phase: &Phase) -> Option<&'static [Timer]> {
     Some(match phase {
         Phase::Queued(_) => &[
@@ -115,12 +117,12 @@ fn of_phase(phase: &Phase) -> Option<&'static [Timer]> {
         Phase::Closed(_) | Phase::WrapUp(_) => {
             &[Timer::CustomerGone, Timer::HoldOver, Timer::WrapUpOver]
         }
-        // Matching offers work in a tick as in any other entry.
+        // Matching can make offers during a tick, as in any other entry.
         Phase::Bot | Phase::Offered(_) | Phase::Active(_) => return None,
     })
 }
 
-/// The conversation that an event is about.
+/// Returns the conversation that an event refers to.
 pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
     match event {
         Event::Opened { conversation } => Some(conversation.id),

@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Stands in the place of `sim` where a script is tested: runs nothing, dies at the seed that DIES names, comes to no end at
-# the seed that HANGS names, and is violated at the seed that SICK names, and from FOUND on where a bug is planted.
-[ "$1" != --mutants ] || { printf 'a-bug\t2\ta promise\n' && exit; }
+# A stub for `sim`, used to test the scripts. It simulates nothing, and each variable names a seed:
+#   DIES   is killed by a signal.
+#   HANGS  never finishes.
+#   SICK   reports a violation even without a mutant.
+#   FOUND  is the first seed that reports a violation with the mutant enabled.
+[ "$1" != --mutants ] || { printf 'a-bug\t2\tan invariant\n' && exit; }
 [ "$2" != "${DIES:-}" ] || kill -9 $$
 [ "$2" != "${HANGS:-}" ] || exec tail -f /dev/null
 violations=0

@@ -1,7 +1,8 @@
-//! `antiphon report`: what ended on days that were, by queue, site, agent, channel, topic or attribute.
-//! Promise: means where there is something to take them of; the service level says how it is made, in a table and in each row for a
-//! spreadsheet.
-//! Not here: the sums (`node::archive`), what happens now (`queue list`, `status`).
+//! `antiphon report`: historical reports by queue, site, agent, channel, topic or attribute.
+//!
+//! Averages are shown only when there is data. The table states the service level threshold, and
+//! each CSV row also has the formula number. The `archive` crate computes the totals. For real-time
+//! statistics, see `queue list` and `status`.
 
 use std::fmt;
 
@@ -18,9 +19,9 @@ use crate::queue::measured;
 use crate::reach::{Reach, client_of};
 use crate::table::{clock, columns, indented, percent, used};
 
-/// How busy agents were is kept for so many days of their logins.
+/// The number of working days for which each agent's occupancy is retained.
 const BUSY_DAYS: u64 = 31;
-/// The time of the service level where none is asked for and no queue has its own, in seconds.
+/// The default service level threshold in seconds, for dimensions other than queue.
 const USUAL_WITHIN_S: u64 = 20;
 
 pub async fn run(args: SumsArgs) -> Result<Exit, Failure> {
@@ -34,7 +35,7 @@ pub async fn run(args: SumsArgs) -> Result<Exit, Failure> {
     let from_ms = args.from.unwrap_or(now_ms.saturating_sub(back_ms));
     let last_ms = args.to.unwrap_or(now_ms.max(from_ms));
     if last_ms < from_ms {
-        return Err(Failure::usage("--to is a day before --from"));
+        return Err(Failure::usage("--to must not be earlier than --from"));
     }
     let request = api::GetReportRequest {
         by: by(args.by).into(),
@@ -50,35 +51,37 @@ pub async fn run(args: SumsArgs) -> Result<Exit, Failure> {
             out!("{}", table(args.by, measure, &found.rows));
             let (first, last) = (date::day(from_ms), date::day(last_ms));
             eprintln!(
-                "{first} to {last} (UTC), without what ended in the last ten minutes\n\
-                 service level: {measure}"
+                "{first} to {last} (UTC), excluding conversations that ended in the last 10 \
+                 minutes\nservice level: {measure}"
             );
             let is_older = now_ms.saturating_sub(from_ms) > BUSY_DAYS * DAY_MS;
             if is_older && found.rows.iter().any(|row| row.occupancy.is_some()) {
-                eprintln!("busy: over each agent's last {BUSY_DAYS} days at work");
+                eprintln!("occupancy covers only each agent's last {BUSY_DAYS} working days");
             }
         }
     }
     if found.begins_ms > from_ms {
         let begins = date::day(found.begins_ms);
         eprintln!(
-            "the archive begins on {begins}: what ended before is not in it any more, or nothing did"
+            "the archive starts on {begins}; earlier data has expired or does not exist"
         );
     }
     Ok(failure::whole(&found.missing_cells))
 }
 
-/// What is the service level of a row.
+/// How the service level of a report row is calculated.
 #[derive(Clone, Copy)]
 enum Measure {
-    /// Each queue's own, as `queue list` has it.
+    /// Each queue's own threshold and formula, as in `queue list`.
     OfQueue,
-    /// The default definition with one time for all, in seconds: sums over several queues have no other.
+    /// The default formula with this threshold in seconds. This is the only option for rows that
+    /// span several queues.
     Within(u32),
 }
 
 impl Measure {
-    /// What was asked for, with one of the times that sums are told apart by.
+    /// Selects the calculation from the arguments. Fails if the archive keeps no totals for the
+    /// requested threshold.
     fn of(args: &SumsArgs) -> Result<Self, Failure> {
         let asked = match args.within {
             None if args.by == ReportByArg::Queue => return Ok(Self::OfQueue),
@@ -90,7 +93,7 @@ impl Measure {
         let found = known.find(|seconds| u64::from(*seconds) == asked);
         found.map(Self::Within).ok_or_else(|| {
             let wrong =
-                format!("service levels are kept for some times, and {asked} s is none of them");
+                format!("unsupported service level threshold: {asked} s");
             Failure::usage(wrong).with_next("--within 10s, 20s, 30s, 1m, 2m or 5m")
         })
     }
@@ -104,7 +107,8 @@ impl Measure {
         }
     }
 
-    /// The same in percent, with the number of its definition and its time in seconds; empty where there is none.
+    /// Returns the CSV fields for the service level: the percentage, the formula number and the
+    /// threshold in seconds. Unavailable values are empty.
     fn cells(self, row: &api::ReportRow) -> [String; 3] {
         let level = row.service_level.as_ref();
         let (points, definition, threshold_ms) = match (self, level) {
@@ -129,12 +133,12 @@ impl fmt::Display for Measure {
     fn fmt(&self, line: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OfQueue => line.write_str(
-                "each queue's own (its definition, as the floor plan's manual numbers them) in its own time; \
-                 - where no sum is kept for that time: --within 20s measures all alike",
+                "each queue's configured formula and threshold (- if the archive has no totals \
+                 for that threshold); use --within 20s to compare all queues equally",
             ),
             Self::Within(seconds) => write!(
                 line,
-                "answered within {seconds} s / (answered + abandoned later), the same for all queues"
+                "answered within {seconds} s / (answered + abandoned after the threshold), for all queues"
             ),
         }
     }
@@ -151,7 +155,8 @@ fn by(by: ReportByArg) -> api::ReportBy {
     }
 }
 
-/// Of a queue or an agent the beginning is enough. One that the plan no longer has is meant by the whole name.
+/// Expands a queue or agent prefix in `--name`. A name that does not resolve is used unchanged,
+/// because it may have been removed from the routing configuration.
 async fn whole_name(reach: &Reach, args: &SumsArgs) -> String {
     let name = args.name.clone();
     let found = match args.by {
@@ -179,15 +184,15 @@ fn table(by: ReportByArg, measure: Measure, rows: &[api::ReportRow]) -> String {
         "DAY (UTC)",
         "ENDED>",
         "ANSWERED>",
-        "AFTER>",
+        "ASA>",
         "ABANDONED>",
-        "AFTER>",
+        "AVG ABANDON TIME>",
         "SERVICE LEVEL>",
-        "WORK>",
-        "BUSY>",
-        "RATING>",
+        "AHT>",
+        "OCCUPANCY>",
+        "CSAT>",
     ]);
-    // The mean, where there is one.
+    // Formats an average, or `-` if there are no samples.
     let mean = |sum_ms: u64, count: u64| sum_ms.checked_div(count).map_or("-".to_owned(), clock);
     for row in rows {
         let tenths = (10 * row.rating_sum).checked_div(row.ratings);
@@ -216,13 +221,14 @@ fn table(by: ReportByArg, measure: Measure, rows: &[api::ReportRow]) -> String {
     indented(&table)
 }
 
-/// How busy agents were, in percent.
+/// Formats agent occupancy as a percentage.
 fn busy(occupancy: Option<api::PastOccupancy>) -> String {
-    let busy = occupancy.unwrap_or_default();
-    used(busy.used, busy.units)
+    let load = occupancy.unwrap_or_default();
+    used(load.used, load.units)
 }
 
-/// Answered in time / (answered + abandoned later), in hundredths of a percent: the default definition of a queue.
+/// Returns the service level in basis points by the default formula: answered within the threshold
+/// / (answered + abandoned after the threshold).
 fn service_level(row: &api::ReportRow, seconds: u32) -> Option<u32> {
     let within = row.within.iter().find(|within| within.seconds == seconds)?;
     let all = (row.answered + row.abandoned).saturating_sub(within.abandoned);
@@ -230,7 +236,7 @@ fn service_level(row: &api::ReportRow, seconds: u32) -> Option<u32> {
     u32::try_from(points).ok()
 }
 
-/// Rows with a header, as RFC 4180 has them.
+/// Renders the rows as RFC 4180 CSV with a header.
 fn csv(measure: Measure, rows: &[api::ReportRow]) -> String {
     let times = || {
         rows.iter()
@@ -265,9 +271,9 @@ fn csv(measure: Measure, rows: &[api::ReportRow]) -> String {
             row.abandoned_short,
         ];
         cells.extend(sums.map(|sum| sum.to_string()));
-        let busy = row.occupancy.map(|busy| [busy.used, busy.units]);
-        let busy = busy.map(|sums| sums.map(|sum| sum.to_string()));
-        cells.extend(busy.unwrap_or_default());
+        let load = row.occupancy.map(|load| [load.used, load.units]);
+        let load = load.map(|sums| sums.map(|sum| sum.to_string()));
+        cells.extend(load.unwrap_or_default());
         cells.extend(measure.cells(row));
         for seconds in &times {
             let found = row.within.iter().find(|within| within.seconds == *seconds);
@@ -279,8 +285,8 @@ fn csv(measure: Measure, rows: &[api::ReportRow]) -> String {
     text
 }
 
-/// A name as a cell. Topics are written by clients: what a spreadsheet would take for a formula is made a text
-/// (OWASP, "CSV Injection").
+/// Escapes a name as a CSV field. Clients supply topic names, so anything that a spreadsheet would
+/// run as a formula is forced to text (OWASP, "CSV Injection").
 fn quoted(name: &str) -> String {
     let computes = name.starts_with(['=', '+', '-', '@', '\t', '\r']);
     let name = match computes {
@@ -312,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_has_means_where_there_is_something_to_take_them_of() {
+    fn shows_averages_only_when_data_exists() {
         let text = table(ReportByArg::Queue, Measure::Within(20), &[help()]);
         let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
         let wanted = "help 2026-12-19 3 2 0:45 0 - - 5:00 - 4.5 (2)";
@@ -320,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_says_how_busy_agents_were_where_that_is_known() {
+    fn shows_occupancy_when_known() {
         let row = |occupancy| api::ReportRow {
             occupancy,
             ..help()
@@ -332,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spreadsheet_has_each_queues_own_service_level_and_how_it_is_made() {
+    fn csv_includes_service_level_formula_and_threshold() {
         let own = api::ReportRow {
             service_level: Some(api::ServiceLevel {
                 threshold_ms: 30_000,
@@ -358,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_measured_as_in_the_list_of_queues() {
+    fn queue_service_level_matches_queue_list_format() {
         let own = api::ReportRow {
             service_level: Some(api::ServiceLevel {
                 threshold_ms: 30_000,
@@ -371,13 +377,13 @@ mod tests {
         let text = table(ReportByArg::Queue, Measure::OfQueue, &[own, help()]);
         let mut rows = text.lines().skip(1);
         let row = rows.next().unwrap();
-        assert!(row.contains(" 81.9% (6) in 30 s "), "{text}");
+        assert!(row.contains(" 81.9% in 30 s "), "{text}");
         let unknown: Vec<&str> = rows.next().unwrap().split_whitespace().collect();
-        assert_eq!(unknown[7], "-", "the plan lacks the queue");
+        assert_eq!(unknown[7], "-", "the queue is not in the routing configuration");
     }
 
     #[test]
-    fn the_service_level_is_that_of_the_default_definition() {
+    fn service_level_uses_default_formula() {
         let row = api::ReportRow {
             answered: 1_000,
             abandoned: 60,
@@ -394,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spreadsheet_reads_names_as_they_are_and_computes_nothing() {
+    fn csv_escapes_quotes_and_formulas() {
         let named = |name: &str| {
             let row = api::ReportRow {
                 name: name.into(),

@@ -1,34 +1,42 @@
-//! `antiphon floor assess`: how well intents are told apart by their phrases.
-//! Promise: a fifth of the phrases is kept back and asked, so that no figure is of what was learned.
-//! Not here: learning and asking (`triage`).
+//! `antiphon intents evaluate`: measures the accuracy of the intent classifier.
+//!
+//! A fifth of the example phrases is held out as a test set, so no result is measured on training
+//! data. Training and classification are in the `classifier` crate.
 
 use std::path::Path;
 
 use client::api;
 use triage::{Assessment, Share, TrainError, labelled};
 
-use super::read;
-use crate::args::{AssessArgs, Output};
+use crate::args::{AssessArgs, IntentsArgs, IntentsCommand, Output};
 use crate::failure::{Exit, Failure};
+use crate::floor::read;
 use crate::reach::Reach;
 use crate::table::{columns, grouped, indented, percent};
 
-/// How sure a row of the intake table may ask an intent to be, in thousandths; 0 is every answer.
+/// The `min_confidence` thresholds to report, in thousandths. A threshold of 0 accepts every
+/// prediction.
 const SURE_PERMILLE: [u16; 8] = [0, 500, 600, 700, 800, 900, 950, 990];
 
-/// Phrases, each after its intent.
+/// Pairs of an intent and an example phrase.
 type Phrases = Vec<(String, String)>;
 
-pub async fn run(args: AssessArgs) -> Result<Exit, Failure> {
+pub async fn run(args: IntentsArgs) -> Result<Exit, Failure> {
+    let IntentsCommand::Evaluate(args) = args.command;
+    evaluate(args).await
+}
+
+async fn evaluate(args: AssessArgs) -> Result<Exit, Failure> {
     let phrases = match (&args.phrases, &args.file) {
         (Some(table), _) => of_table(table)?,
         (None, Some(plan)) => of_plan(&read(plan)?)?,
         (None, None) => of_plan(&in_force(&Reach::of(&args.reach)?).await?)?,
     };
     if phrases.is_empty() {
-        let failure = Failure::usage("there are no phrases to learn from");
+        let failure = Failure::usage("no example phrases to train on");
         return Err(failure.with_next(
-            "antiphon floor assess --phrases FILE, or a plan with phrases under [intent.NAME]",
+            "antiphon intents evaluate --phrases FILE, or add phrases under [intent.NAME] in the \
+             routing configuration",
         ));
     }
     let pairs = phrases.iter();
@@ -39,7 +47,8 @@ pub async fn run(args: AssessArgs) -> Result<Exit, Failure> {
         Output::Table => out!("{}", tables(&found)),
     }
     eprintln!(
-        "{} of {} phrases were asked, after the others were learned; below what a row asks for (`sure`) the next rows decide",
+        "tested on {} of {} phrases after training on the rest; a prediction below an intake \
+         rule's `min_confidence` falls through to the next rule",
         grouped(found.confident(0..=1_000).of as u64),
         grouped(phrases.len() as u64),
     );
@@ -58,11 +67,12 @@ fn of_table(file: &Path) -> Result<Phrases, Failure> {
     labelled(&table).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))
 }
 
-/// The phrases of every intent of a plan, whether a row asks for it or not.
+/// Returns the phrases of every intent in a routing configuration, including intents that no intake
+/// rule uses.
 fn of_plan(text: &str) -> Result<Phrases, Failure> {
     let plan = text.parse::<toml::Table>().map_err(|error| {
-        let failure = Failure::usage(format!("the floor plan is not TOML: {error}"));
-        failure.with_next("antiphon floor check FILE, for the place")
+        let failure = Failure::usage(format!("the routing configuration is not valid TOML: {error}"));
+        failure.with_next("antiphon routing check FILE, to locate the error")
     })?;
     let mut found = Vec::new();
     let intents = plan.get("intent").and_then(toml::Value::as_table);
@@ -75,30 +85,30 @@ fn of_plan(text: &str) -> Result<Phrases, Failure> {
     Ok(found)
 }
 
-/// Why nothing can be learned, with the phrase that is in the way.
+/// Converts a training error into a usage error that quotes the offending phrase, if there is one.
 fn unteachable(error: &TrainError, phrases: &[(String, String)]) -> Failure {
     let phrase = match error {
         TrainError::Phrase { phrase, .. } => phrases.get(phrase.saturating_sub(1)),
         TrainError::Intents { .. } | TrainError::TooManyPhrases => None,
     };
     Failure::usage(match phrase {
-        Some((intent, phrase)) => format!("{error}: {phrase:?} of {intent}"),
+        Some((intent, phrase)) => format!("{error}: {phrase:?} in intent {intent}"),
         None => error.to_string(),
     })
 }
 
 fn tables(found: &Assessment) -> String {
-    let mut intents = columns(&["INTENT", "ASKED>", "RIGHT>", "MOSTLY TAKEN FOR"]);
+    let mut intents = columns(&["INTENT", "TESTED>", "ACCURACY>", "MOST CONFUSED WITH"]);
     for (intent, share) in found.intents() {
         let taken_for = found.taken_for(intent);
         intents.add_row([
             intent.to_owned(),
             share.of.to_string(),
             right(share),
-            taken_for.map_or_else(String::new, |(other, count)| format!("{other}, {count}")),
+            taken_for.map_or_else(String::new, |(other, count)| format!("{other} ({count})")),
         ]);
     }
-    let mut sure = columns(&["SURE>", "ANSWERED>", "RIGHT>"]);
+    let mut sure = columns(&["MIN CONFIDENCE>", "COVERAGE>", "ACCURACY>"]);
     let all = found.confident(0..=1_000).of;
     for permille in SURE_PERMILLE {
         let share = found.confident(permille..=1_000);
@@ -122,23 +132,23 @@ fn as_json(found: &Assessment) -> serde_json::Value {
         let taken_for = found.taken_for(intent);
         serde_json::json!({
             "intent": intent,
-            "asked": share.of,
-            "right": share.right,
-            "takenFor": taken_for.map(|(other, _)| other),
+            "tested": share.of,
+            "correct": share.right,
+            "confusedWith": taken_for.map(|(other, _)| other),
         })
     });
     let sure = SURE_PERMILLE.map(|permille| {
         let share = found.confident(permille..=1_000);
         serde_json::json!({
-            "surePermille": permille,
-            "answered": share.of,
-            "right": share.right,
+            "minConfidencePermille": permille,
+            "classified": share.of,
+            "correct": share.right,
         })
     });
     serde_json::json!({
-        "asked": found.confident(0..=1_000).of,
+        "tested": found.confident(0..=1_000).of,
         "intents": serde_json::Value::from_iter(intents),
-        "sure": serde_json::Value::from_iter(sure),
+        "thresholds": serde_json::Value::from_iter(sure),
     })
 }
 
@@ -146,7 +156,7 @@ fn as_json(found: &Assessment) -> serde_json::Value {
 mod tests {
     use super::*;
 
-    /// Ten phrases each of two intents that nobody takes for one another.
+    /// Returns a configuration with two clearly distinct intents of ten phrases each.
     fn plan() -> String {
         let list = |phrase: &str| {
             let phrases = (0..10).map(|order| format!("\"{phrase} {order}\""));
@@ -158,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn phrases_of_a_plan_are_told_with_how_well_they_are_told_apart() {
+    fn reports_accuracy_for_configured_phrases() {
         let phrases = of_plan(&plan()).unwrap();
         assert_eq!(phrases.len(), 20);
         let pairs = phrases.iter();
@@ -173,12 +183,12 @@ mod tests {
         assert_eq!(rows[2], ["refund", "2", "100.0%"], "{text}");
         assert_eq!(rows[4], ["0%", "100.0%", "100.0%"], "{text}");
         let told = as_json(&found);
-        assert_eq!(told["asked"], 4);
-        assert_eq!(told["sure"][0]["right"], 4);
+        assert_eq!(told["tested"], 4);
+        assert_eq!(told["thresholds"][0]["correct"], 4);
     }
 
     #[test]
-    fn a_phrase_that_teaches_nothing_is_shown() {
+    fn training_error_quotes_unusable_phrase() {
         let phrases = [("a", "one"), ("b", "?!")];
         let phrases = phrases.map(|(intent, phrase)| (intent.to_owned(), phrase.to_owned()));
         let error = TrainError::Phrase {
@@ -186,7 +196,7 @@ mod tests {
             chars: 2,
         };
         let told = unteachable(&error, &phrases);
-        assert!(told.sentence.ends_with(": \"?!\" of b"), "{told:?}");
+        assert!(told.sentence.ends_with(": \"?!\" in intent b"), "{told:?}");
         assert_eq!(told.exit, Exit::Usage);
     }
 }
